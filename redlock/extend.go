@@ -41,8 +41,10 @@ func (m *Manager) extend(ctx context.Context, lock *Lock, ttl, by time.Duration)
 		return err
 	}
 	begun := time.Now()
-	err := m.explain(ctx, "extend", lock.Resource(), lock.extend(ctx, ttl, by))
-	m.leave()                                                               // a hook may close the manager
+	err := func() error {
+		defer m.leave() // also after a panic, and before the hook, which may close the manager
+		return m.explain(ctx, "extend", lock.Resource(), lock.extend(ctx, ttl, by))
+	}()
 	if _, bad := err.(*ConfigError); !bad && !errors.Is(err, ErrNoExpiry) { //nolint:errorlint // a wrapped one is a node's
 		lock.event(ctx, begun, err).tell(m.events.Extended)
 	}

@@ -288,3 +288,17 @@ func TestCloseWithoutADeadlineTakesTwoSecondsAtMostAndNamesTheNodesThatDidNotCon
 		}
 	}
 }
+
+func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		defer func() {
+			if recover() == nil {
+				t.Error("Extend took a nil context")
+			}
+			r.must(r.Close(t.Context()))
+		}()
+		var none context.Context
+		_ = lock.Extend(none, 0)
+	})
+}
