@@ -54,10 +54,8 @@ func (m *Manager) Close(ctx context.Context) error {
 			pause(m.nodeTimeout(l.ttl), answered, ctx.Done(), nil)
 		}
 	}
-	m.mu.Lock()
-	m.closed = true
-	m.mu.Unlock()
-	returned := within(ctx, m.calls.Wait)
+	m.leave() // for the open manager
+	returned := within(ctx, func() { <-m.empty })
 	var unsettled []string
 	for _, n := range m.all {
 		if !n.awaitSettled(ctx) {

@@ -38,12 +38,11 @@ type Manager struct {
 	using     sync.Map    // see useAlone
 
 	shut  context.CancelFunc // ends open, so that calls in progress return
-	calls sync.WaitGroup     // in progress; see enter
+	gate                     // counts the calls in progress
 	tasks errgroup.Group     // what outlives a call; Close waits for both
 
 	mu     sync.Mutex
-	closed bool             // no call may begin; guarded by mu, as is all below
-	held   map[string]*Lock // by key; nil: no lock may be added
+	held   map[string]*Lock // by key; nil: no lock may be added; guarded by mu, as is all below
 	ending chan struct{}    // closed when the first Close is done
 }
 
@@ -73,8 +72,10 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		cfg:    &cfg,
 		log:    slog.New(slog.DiscardHandler),
 		events: new(events),
+		gate:   gate{empty: make(chan struct{})},
 		held:   make(map[string]*Lock),
 	}
+	m.inside.Store(1)
 	m.schedule.begun = time.Now()
 	for i, opt := range opts {
 		if opt == nil {
@@ -178,19 +179,6 @@ func (m *Manager) begin() error {
 	}
 	return nil
 }
-
-// enter counts in what Close is to wait for, and reports whether it still can.
-func (m *Manager) enter() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !m.closed {
-		m.calls.Add(1)
-	}
-	return !m.closed
-}
-
-// leave counts a call out.
-func (m *Manager) leave() { m.calls.Done() }
 
 // holder is the lock by which this manager holds key; nil if none is valid.
 func (m *Manager) holder(key string) *Lock {

@@ -99,8 +99,7 @@ func (l *Lock) end(cause error) bool {
 // a lock that was lost, or has come to its limit, are taken back. A handler of logs,
 // or a hook, may take its time: nothing here waits for it.
 func (l *Lock) lose(cause error) {
-	if !l.m.enter() { // Close has ended every lock but one that was just replaced
-		l.end(cause)
+	if !l.m.enter() { // Close has ended every lock
 		return
 	}
 	if !l.end(cause) {
