@@ -114,12 +114,15 @@ func (b *ballot) wait(ctx context.Context, timeout time.Duration, enough func(ta
 	return b.sum()
 }
 
-// sleeper is what a call waits for votes with. Most calls wait twice, for a moment: a new
-// timer and a channel for each were a third of all allocations.
+// sleeper is what a call waits for votes with. Its alarm stays set from one wait to the
+// next, so that a call that is answered at once touches no timer, and no channel that
+// other calls share.
 type sleeper struct {
-	timer *time.Timer
 	woken chan struct{} // capacity 1
 	wake  func()
+	alarm context.Context // ends at rings, or with the manager
+	rings time.Time
+	stop  context.CancelFunc
 }
 
 // await waits until the votes are enough, and reports whether d passed first.
@@ -127,20 +130,26 @@ func (b *ballot) await(ctx context.Context, d time.Duration, enough func(tally) 
 	s, used := b.sleepers.Get().(*sleeper)
 	if !used {
 		woken := make(chan struct{}, 1)
-		s = &sleeper{timer: time.NewTimer(time.Hour), woken: woken, wake: func() { woken <- struct{}{} }}
+		s = &sleeper{woken: woken, wake: func() { woken <- struct{}{} }, stop: func() {}}
 	}
 	b.when(enough, s.wake)
-	s.timer.Reset(max(d, leastTrip)) // it is never due already; see pause
-	select {
-	case <-s.woken:
-		s.timer.Stop()
-		b.sleepers.Put(s) // one that was not woken may be yet, and is no good for another wait
-	case <-s.timer.C:
-		return true
-	case <-ctx.Done():
-	case <-b.open.Done():
+	now := time.Now()
+	for end := now.Add(max(d, leastTrip)); now.Before(end) && b.open.Err() == nil; now = time.Now() {
+		if !s.rings.After(now) || s.rings.After(end) {
+			s.stop()
+			s.rings = end
+			s.alarm, s.stop = context.WithDeadline(b.open, end)
+		}
+		select {
+		case <-s.woken:
+			b.sleepers.Put(s) // one that was not woken may be yet, and is no good for another wait
+			return false
+		case <-ctx.Done():
+			return false
+		case <-s.alarm.Done():
+		}
 	}
-	return false
+	return b.open.Err() == nil
 }
 
 // timeOut has the nodes that are silent fail.
