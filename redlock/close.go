@@ -70,6 +70,7 @@ func (m *Manager) Close(ctx context.Context) error {
 		links.Wait()
 		_ = m.tasks.Wait()
 	})
+	m.schedule.stop()
 	switch {
 	case len(unsettled) > 0:
 		return fmt.Errorf("redlock: close: %w; keys are unconfirmed on %s", ctx.Err(), strings.Join(unsettled, ", "))

@@ -14,8 +14,9 @@ type schedule struct {
 	begun time.Time // a lock keeps what is due as a Duration from then on, a third of a Time
 
 	mu    sync.Mutex // no other is taken under it
+	locks byDue      // guarded by mu, as is all below
 	timer *time.Timer
-	locks byDue // guarded by mu
+	rings time.Duration // when the timer does, from begun on; 0: it is not set
 }
 
 // set has l looked at after d, and no more at any other time.
@@ -26,22 +27,30 @@ func (s *schedule) set(l *Lock, d time.Duration) {
 		s.locks.Push(l)
 	}
 	heap.Fix(&s.locks, l.place)
-	if s.timer == nil {
-		s.timer = time.AfterFunc(d, s.run)
-	} else if l.place == 0 {
+	switch {
+	case s.timer == nil:
+		s.rings, s.timer = l.due, time.AfterFunc(d, s.run)
+	case s.rings == 0 || l.due < s.rings:
+		s.rings = l.due
 		s.timer.Reset(d)
 	}
 }
 
-// drop forgets a lock that is over.
+// drop forgets a lock that is over. The timer stays set, which serves the next lock too.
 func (s *schedule) drop(l *Lock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.locks.has(l) {
 		heap.Remove(&s.locks, l.place)
 	}
-	if len(s.locks) == 0 && s.timer != nil {
-		s.timer.Stop() // it would keep a closed manager in memory
+}
+
+// stop ends the timer, which would keep a closed manager in memory.
+func (s *schedule) stop() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.timer != nil {
+		s.timer.Stop()
 	}
 }
 
@@ -51,6 +60,7 @@ func (s *schedule) run() {
 	defer s.mu.Unlock()
 	for len(s.locks) > 0 {
 		if wait := s.locks[0].due - time.Since(s.begun); wait > 0 {
+			s.rings = s.locks[0].due
 			s.timer.Reset(wait)
 			return
 		}
@@ -59,6 +69,7 @@ func (s *schedule) run() {
 		l.look()
 		s.mu.Lock()
 	}
+	s.rings = 0
 }
 
 // byDue is a heap for package heap: the lock that is due first is the first.
