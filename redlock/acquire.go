@@ -82,7 +82,7 @@ func (m *Manager) contend(ctx context.Context, o *lockOptions) (*Lock, *ballot, 
 // know, since callers take a new one for each try.
 func (b *ballot) contest() (holders string, split bool) {
 	t := b.sum()
-	split = b.seats[0].does == acquires && t.voted() && t.verdict() != won && t.yes+t.missing() > 0
+	split = b.acquires() && t.voted() && t.verdict() != won && t.yes+t.missing() > 0
 	count := make(map[string]int)
 	for _, f := range b.found() {
 		holders += f.value
@@ -106,10 +106,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions) (*Lock, *ballot, erro
 	if o.token != "" {
 		enough = complete
 	}
-	b := m.each(l.entry, func(n *node, c *command) {
-		c.request = r
-		n.acquire(c, l.ttl)
-	})
+	b := m.ask(r)
 	timeout := min(m.nodeTimeout(o.ttl), time.Until(l.until))
 	t := b.wait(ctx, timeout, enough)
 	if t.verdict() != won && t.voted() && t.missing() > 0 {
@@ -124,7 +121,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions) (*Lock, *ballot, erro
 		// It was acquired with a TTL, so that a holder that dies half-way leaves nothing
 		// behind for good. A node that grants late loses it when the lock is next confirmed.
 		l.entry.expires.Store(0)
-		b = m.ask(extendRequest(l.entry, noExpiry), l.entry)
+		b = m.ask(extendRequest(l.entry, noExpiry))
 		if b.wait(ctx, timeout, judged).verdict() != won {
 			err = b.error(ctx, "lock", l.Resource(), ErrNoQuorum)
 		}

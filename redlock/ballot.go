@@ -3,41 +3,40 @@ package redlock
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-multierror"
+
+	"github.com/redlock-go/redlock/internal/link"
 )
 
 // nodes are those that vote, until open ends.
 type nodes struct {
 	all      []*node
 	open     context.Context
-	sleepers sync.Pool // of *sleeper
+	sleepers sync.Pool   // of *sleeper
+	mu       *link.Mutex // guards their links, all claims and all ballots
 }
 
 // ballot is one question to all nodes and their votes on it. Votes that come after
 // its caller has gone are counted all the same.
 type ballot struct {
+	count
 	*nodes
 	seats []command  // by node
 	few   [5]command // they are here where that is enough, and cost no allocation
-
-	mu     sync.Mutex             // guards the findings
-	tally  tally                  // guarded by mu, as is all below
-	enough func(tally) bool       // see when; nil: nobody waits
-	then   func()                 // as enough
-	each   func(node int, v vote) // see onEach
 }
 
 // newBallot prepares a question.
 func (ns *nodes) newBallot() *ballot {
-	b := &ballot{nodes: ns, tally: tally{total: len(ns.all)}}
+	b := &ballot{nodes: ns, count: count{tally: tally{total: len(ns.all)}}}
 	b.seats = forEach(ns.all, b.few[:])
 	for i, n := range ns.all {
-		b.seats[i].node, b.seats[i].ballot = n, b
+		b.seats[i].node, b.seats[i].count = n, &b.count
 	}
 	return b
 }
@@ -45,63 +44,40 @@ func (ns *nodes) newBallot() *ballot {
 // forEach is room for something of each node: in few, where that is enough.
 func forEach[T any](all []*node, few []T) []T { return slices.Grow(few[:0], len(all))[:len(all)] }
 
-// each calls send once for every node. The commands are for the claims on an entry; nil:
-// for none.
-func (ns *nodes) each(of *entry, send func(*node, *command)) *ballot {
+// askEach puts a question to all nodes, in the request that each one needs for it.
+func (ns *nodes) askEach(requestFor func(*node) *request) *ballot {
 	b := ns.newBallot()
 	for i, n := range ns.all {
-		b.seats[i].of = of
-		send(n, &b.seats[i])
+		b.seats[i].request = requestFor(n)
+	}
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	for i, n := range ns.all {
+		n.sendLocked(&b.seats[i])
 	}
 	return b
 }
 
-// ask puts a question to all nodes.
-func (ns *nodes) ask(r *request, of *entry) *ballot {
-	return ns.each(of, func(n *node, c *command) {
-		c.request = r
-		n.ask(c)
-	})
-}
+// ask sends one request to all nodes.
+func (ns *nodes) ask(r *request) *ballot { return ns.askEach(func(*node) *request { return r }) }
 
 // cast counts a node's vote, if it has none yet.
-func (b *ballot) cast(node int, f finding) {
+func (b *ballot) cast(node int, f *finding) {
 	b.mu.Lock()
-	if b.seats[node].vote != pending {
-		b.mu.Unlock()
-		return
-	}
-	switch f.vote {
-	case granted:
-		b.tally.yes++
-	case refused:
-		b.tally.no++
-	case failed:
-		b.tally.failed++
-		f.err = b.all[node].blame(f.err)
-	}
-	b.seats[node].finding = f
-	each, then := b.each, func() {}
-	if b.enough != nil && b.enough(b.tally) {
-		then, b.enough = b.then, nil
-	}
-	b.mu.Unlock()
-	if each != nil {
-		each(node, f.vote)
-	}
-	then()
+	defer b.mu.Unlock()
+	b.seats[node].castLocked(f)
 }
 
 // when has then called once the votes are enough, by whoever casts the one that
 // makes them so.
 func (b *ballot) when(enough func(tally) bool, then func()) {
 	b.mu.Lock()
-	if !enough(b.tally) {
+	defer b.mu.Unlock()
+	if enough(b.tally) {
+		b.mu.AfterUnlock(then)
+	} else {
 		b.enough, b.then = enough, then
-		then = func() {}
 	}
-	b.mu.Unlock()
-	then()
 }
 
 // wait returns the votes once they are enough. A node that has not answered within
@@ -154,13 +130,22 @@ func (b *ballot) await(ctx context.Context, d time.Duration, enough func(tally) 
 
 // timeOut has the nodes that are silent fail.
 func (b *ballot) timeOut(timeout time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for i, n := range b.all {
 		what := "no answer"
-		if !n.link.Connected() {
+		if !n.link.ConnectedLocked() {
 			what = "no connection yet"
 		}
-		b.cast(i, finding{vote: failed, err: fmt.Errorf("%s within %v", what, timeout)})
+		b.seats[i].castLocked(failure(fmt.Errorf("%s within %v", what, timeout)))
 	}
+}
+
+// acquires reports whether the question is one for the key.
+func (b *ballot) acquires() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.seats[0].request.does == acquires
 }
 
 // sum is the tally of what has been counted.
@@ -182,25 +167,20 @@ func (b *ballot) onEach(f func(node int, v vote)) {
 	}
 }
 
+var cutShort = &finding{err: errors.New("had not answered when the call ended")}
+
 // found are the findings so far, by node.
 func (b *ballot) found() []finding {
+	found := make([]finding, len(b.seats))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	found := make([]finding, len(b.seats))
-	for i := range found {
-		found[i] = b.seats[i].finding
-		found[i].sighting = cmp.Or(found[i].sighting, &nothing)
-		if found[i].vote == pending {
-			found[i].err = errCutShort
+	for i, c := range b.seats {
+		if found[i] = *cmp.Or(c.found, cutShort); found[i].vote == failed {
+			found[i].err = c.node.blame(c.found.err)
 		}
 	}
 	return found
 }
-
-var (
-	nothing     sighting // what most nodes tell of a key
-	errCutShort = fmt.Errorf("had not answered when the call ended")
-)
 
 // failures are the errors of the nodes that failed so far, in node order.
 func (b *ballot) failures() *multierror.Error {

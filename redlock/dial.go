@@ -19,15 +19,15 @@ import (
 
 // newNodes makes the nodes of a manager. They connect with the first command.
 func newNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) []*node {
-	names, shared := nodeNames(cfg.Nodes), new(sync.Map)
+	names, shared, mu := nodeNames(cfg.Nodes), new(sync.Map), new(link.Mutex)
 	nodes := make([]*node, len(cfg.Nodes))
 	for i := range cfg.Nodes {
 		given := settings.Node(cfg.Nodes[i])
 		network, address, db := given.Place()
 		n := &node{
-			name: names[i], path: settings.AtIndex("nodes", i), index: i,
+			name: names[i], path: settings.AtIndex("nodes", i),
 			db: strconv.Itoa(db), replicated: given.Replicas > 0,
-			claims: claims{inCharge: make(map[use]*entry)},
+			mu: mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
 		}
 		to := link.Config{
 			Network: network, Address: address, DB: given.DB, ClientName: given.ClientName,
@@ -45,7 +45,7 @@ func newNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Boo
 		}
 		n.link = link.New(to, &standing{
 			node: n, servers: shared, log: log, events: tell, guard: cfg.RestartGuard, admitting: admitting,
-		})
+		}, mu)
 		nodes[i] = n
 	}
 	return nodes

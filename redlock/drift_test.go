@@ -32,7 +32,7 @@ func TestALockWhoseTimerIsLateIsOverAllTheSame(t *testing.T) {
 		"asked": (*Lock).Err,
 		"extended after its time": func(l *Lock) error {
 			b := l.m.newBallot()
-			b.cast(0, finding{vote: granted})
+			b.cast(0, bare[granted])
 			return l.extended(t.Context(), "extend", b, time.Now(), time.Hour)
 		},
 	} {

@@ -81,7 +81,7 @@ func (l *Lock) extend(ctx context.Context, ttl, by time.Duration) error {
 		ttl = ttlFor(left+by, drift, margin)
 	}
 	l.entry.lasts(ttl)
-	b := l.m.ask(extendRequest(l.entry, ttl), l.entry)
+	b := l.m.ask(extendRequest(l.entry, ttl))
 	b.wait(ctx, min(l.m.nodeTimeout(ttl), left), decided)
 	return l.extended(ctx, "extend", b, start, ttl)
 }
@@ -131,6 +131,6 @@ func (l *Lock) heal(n *node) {
 		ttl = ttlFor(l.Remaining(), l.m.cfg.DriftFactor, l.m.cfg.Margin)
 	}
 	if l.Err() == nil {
-		n.acquire(&command{node: n, of: l.entry, request: setRequest(l.entry, ttl)}, ttl)
+		n.send(&command{node: n, request: setRequest(l.entry, ttl)})
 	}
 }

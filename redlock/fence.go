@@ -44,13 +44,13 @@ func (l *Lock) agreeOnFence(ctx context.Context, op string, b *ballot) error {
 		if f.vote == granted && f.fence < l.entry.fence {
 			c := &agreed.seats[i]
 			c.request = confirmRequest(l.entry, f.fence)
-			l.m.all[i].ask(c)
+			l.m.all[i].send(c)
 			continue
 		}
 		if f.vote == pending { // nobody waits for it any more
 			f.vote = failed
 		}
-		agreed.cast(i, f)
+		agreed.cast(i, &f)
 	}
 	timeout := l.m.nodeTimeout(l.ttl)
 	if !l.noExpiry {

@@ -39,17 +39,14 @@ func (m *Manager) forceUnlock(ctx context.Context, key string) (gone *ballot, de
 	for i, f := range m.look(ctx, key, "").found() {
 		if f.err = cmp.Or(f.err, f.odd, ctx.Err()); f.err != nil {
 			f.vote = failed
-			gone.cast(i, f)
+			gone.cast(i, &f)
 		}
 		token, _ := splitFence(f.value)
 		if f.err != nil || !f.there || released[token] {
 			continue
 		}
 		released[token] = true
-		b := m.each(nil, func(n *node, c *command) { // one that did not tell may have it too
-			c.request = releaseRequest(&entry{key: key, token: newToken(token, nil)}, n.db)
-			n.ask(c)
-		})
+		b := m.askEach(func(n *node) *request { return dropRequest(key, token, n.db) }) // a silent one may have it too
 		if l := m.holder(key); l != nil && l.Token() == token {
 			l.lose(ErrLost)
 		}
@@ -65,7 +62,7 @@ func (m *Manager) forceUnlock(ctx context.Context, key string) (gone *ballot, de
 func (b *ballot) countFailures(other *ballot) {
 	for i, f := range other.found() {
 		if f.err != nil && f.odd == nil {
-			b.cast(i, finding{vote: failed, err: f.err})
+			b.cast(i, failure(f.err))
 		}
 	}
 }
@@ -73,7 +70,7 @@ func (b *ballot) countFailures(other *ballot) {
 // countOthers has all nodes say yes that have not failed.
 func (b *ballot) countOthers() {
 	for i := range b.seats {
-		b.cast(i, finding{vote: granted})
+		b.cast(i, bare[granted])
 	}
 }
 
@@ -145,7 +142,7 @@ var literally = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 // scan returns the keys of strings that begin with prefix, on all nodes. Those that fail
 // to tell them fail in votes.
 func (m *Manager) scan(ctx context.Context, prefix string, votes *ballot) []string {
-	reached := m.ask(pingRequest(), nil)
+	reached := m.ask(pingRequest())
 	if reached.wait(ctx, scanTimeout, complete); ctx.Err() != nil {
 		return nil
 	}
@@ -163,7 +160,7 @@ func (m *Manager) scan(ctx context.Context, prefix string, votes *ballot) []stri
 				err = found.Err()
 			}
 			if err != nil && ctx.Err() == nil {
-				votes.cast(i, finding{vote: failed, err: link.InWords(err)})
+				votes.cast(i, failure(link.InWords(err)))
 			}
 			return nil
 		})

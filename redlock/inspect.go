@@ -120,7 +120,7 @@ func (m *Manager) keepers(found []finding, token string) (b *ballot, left time.D
 			f.fence = fence
 			kept = append(kept, f.left)
 		}
-		b.cast(i, f)
+		b.cast(i, &f)
 	}
 	if len(kept) < majority(len(found)) {
 		return b, 0
@@ -142,7 +142,7 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 	defer l.m.leave()
 	err := cmp.Or(l.Err(), ctx.Err())
 	if err == nil {
-		b := l.m.ask(extendRequest(l.entry, 0), l.entry)
+		b := l.m.ask(extendRequest(l.entry, 0))
 		b.wait(ctx, l.m.nodeTimeout(l.ttl), decided)
 		err = l.extended(ctx, "is held", b, time.Now(), 0)
 	}
@@ -153,7 +153,7 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 // whomever. Where missing answers could change that, it returns [ErrNoQuorum].
 func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, err error) {
 	return m.question(ctx, "is locked", resource, func(key string) *ballot {
-		b := m.ask(existsRequest(key), nil)
+		b := m.ask(existsRequest(key))
 		b.wait(ctx, m.nodeTimeout(m.cfg.TTL), decided)
 		return b
 	})
@@ -182,11 +182,11 @@ func (m *Manager) question(
 // look asks every node what stands at key, and waits for all of them. If it holds the
 // token touch, the replicas of a node that has any must have confirmed it.
 func (m *Manager) look(ctx context.Context, key, touch string) *ballot {
-	b := m.each(nil, func(n *node, c *command) {
-		if c.request = lookRequest(key, ""); n.replicated {
-			c.request = lookRequest(key, touch)
+	b := m.askEach(func(n *node) *request {
+		if n.replicated {
+			return lookRequest(key, touch)
 		}
-		n.ask(c)
+		return lookRequest(key, "")
 	})
 	b.wait(ctx, m.nodeTimeout(m.cfg.TTL), complete)
 	return b

@@ -88,6 +88,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	}
 	m.open, m.shut = context.WithCancel(context.Background())
 	m.all = newNodes(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
+	m.nodes.mu = m.all[0].mu
 	m.events.tasks, m.lines = &m.tasks, lines{m: m, byKey: make(map[string]*line)}
 	for _, warning := range warnings {
 		m.log.Warn("redlock: " + warning)
@@ -131,7 +132,7 @@ func (m *Manager) Ping(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("redlock: ping: %w", err)
 	}
-	b := m.ask(pingRequest(), nil)
+	b := m.ask(pingRequest())
 	t := b.wait(ctx, m.nodeTimeout(m.cfg.TTL), complete)
 	if bad, ok := errors.AsType[*ConfigError](b.failures().ErrorOrNil()); ok && m.open.Err() == nil {
 		return bad
@@ -158,7 +159,7 @@ func (m *Manager) Admit(ctx context.Context) error {
 	defer m.admitting.Store(false)
 	// Nodes that are kept out are tried every second.
 	for begun := time.Now(); time.Since(begun) < 3*time.Second && ctx.Err() == nil && m.open.Err() == nil; {
-		b := m.ask(admitRequest(m.cfg.RestartGuard), nil)
+		b := m.ask(admitRequest(m.cfg.RestartGuard))
 		if t := b.wait(ctx, m.nodeTimeout(m.cfg.TTL), complete); t.yes == t.total {
 			return nil
 		}

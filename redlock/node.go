@@ -11,27 +11,35 @@ import (
 // node is one server as the manager knows it: the link to it, which outlives its
 // connections (see package link), and the claims that locks have there.
 type node struct {
-	name  string // in errors and logs
-	path  string // in the configuration
-	db    string // the number of its database
-	index int    // among the manager's nodes
-	link  *link.Link
-	claims
+	name string // in errors and logs
+	path string // in the configuration
+	db   string // the number of its database
+	link *link.Link
 
 	sentinel   *sentinel // nil: the address is known
 	replicated bool      // a write counts when replicas have it
+
+	mu     *link.Mutex   // of all nodes
+	ledger               // guarded by mu, as is all below
+	pause  time.Duration // before releases are repeated
+	due    time.Time     // when they are
 }
 
 // command is what a node is asked, and what it has found.
 type command struct {
 	node    *node
 	request *request
-	ballot  *ballot // nil: nobody counts the vote
-	finding         // guarded by the ballot
+	count   *count   // nil: nobody counts the vote
+	found   *finding // nil: nothing yet
+	number  uint16   // of the command in its claim
+}
 
-	of     *entry // whose claim it is for; nil: none
-	does   deed   // to the claim
-	number uint16 // of the command in its claim
+// count is the tally of a ballot, and who is told of its votes.
+type count struct {
+	tally  tally
+	enough func(tally) bool       // see ballot.when; nil: nobody waits
+	then   func()                 // as enough
+	each   func(node int, v vote) // see ballot.onEach
 }
 
 // Request is what a link sends.
@@ -39,33 +47,46 @@ func (c *command) Request() *link.Request { return &c.request.Request }
 
 // Done takes what has become of the command.
 func (c *command) Done(r *link.Result) (fits bool) {
-	f := finding{vote: failed, err: r.Err}
-	if r.Err == nil {
-		f = c.request.read(r.Reply)
-	}
-	fits = !errors.Is(f.err, link.ErrOutOfStep)
-	if r.Reply.HasCode("NOSCRIPT") && c.node.sendText(c) {
+	if r.Reply.HasCode("NOSCRIPT") && c.node.sendTextLocked(c) {
 		return true
 	}
-	if c.of != nil {
-		settles := r.Err == nil && fits && r.Settles(time.Duration(c.of.longest.Load()))
-		c.node.mu.Lock()
-		c.node.change(c.of, func(claim *claim) {
-			f.vote = claim.done(c.does, c.number, f.vote, r.Lost || !fits, settles)
+	q, f := c.request, c.request.read(r)
+	fits = !errors.Is(f.err, link.ErrOutOfStep)
+	if q.of != nil {
+		settles := r.Err == nil && fits && r.Settles(time.Duration(q.of.longest.Load()))
+		c.node.change(q.of, func(claim *claim) {
+			if v := claim.done(q.does, c.number, f.vote, r.Lost || !fits, settles); v != f.vote {
+				f = bare[v]
+			}
 		})
-		c.node.mu.Unlock()
 	}
-	if f.vote == granted && c.request.Writes && !r.Confirmed {
-		f = finding{vote: failed, err: errors.New("written, but not confirmed by its replicas in time")}
+	if f.vote == granted && q.Writes && !r.Confirmed {
+		f = unconfirmed
 	}
-	c.cast(f)
+	c.castLocked(f)
 	return fits
 }
 
-// cast has the vote counted, if anybody does.
-func (c *command) cast(f finding) {
-	if c.ballot != nil {
-		c.ballot.cast(c.node.index, f)
+var (
+	unconfirmed = failure(errors.New("written, but not confirmed by its replicas in time"))
+	tooUnsure   = failure(errors.New("too many keys may be left on it: they are released when it answers"))
+	tokenInUse  = failure(errors.New("has not answered an earlier acquire under this token"))
+)
+
+// castLocked has the vote counted, if anybody does. The first one stands.
+func (c *command) castLocked(f *finding) {
+	to := c.count
+	if to == nil || c.found != nil {
+		return
+	}
+	c.found = f
+	to.tally.add(f.vote)
+	if each := to.each; each != nil {
+		c.node.mu.AfterUnlock(func() { each(c.node.index, f.vote) })
+	}
+	if to.enough != nil && to.enough(to.tally) {
+		to.enough = nil
+		c.node.mu.AfterUnlock(to.then)
 	}
 }
 
@@ -80,29 +101,16 @@ func (n *node) close() {
 // channel is where the node publishes the releases of key; see release.lua.
 func (n *node) channel(key string) string { return "redlock:released:" + n.db + ":" + key }
 
-// ask sends what neither acquires nor releases. PERSIST goes out only where the key is
-// surely this lock's: a key that an earlier lock with the same token has left must expire.
-func (n *node) ask(c *command) {
-	n.mu.Lock()
-	var known finding
-	if c.request.persists && c.of.claims[n.index].phase != held {
-		known.vote = refused
-	}
-	n.sendLocked(c, confirms, known)
-}
-
-// sendText sends a script again, in full, to a node that did not know its digest,
+// sendTextLocked sends a script again, in full, to a node that did not know its digest,
 // and reports whether it did. An acquire whose release is behind it stays undone.
-func (n *node) sendText(c *command) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if c.request.Text || c.does != confirms && c.number != c.of.claims[n.index].last {
+func (n *node) sendTextLocked(c *command) bool {
+	if q := c.request; q.Text || q.of != nil && q.does != confirms && c.number != q.of.claims[n.index].last {
 		return false
 	}
 	full := *c.request
 	full.Text = true
 	c.request = &full
-	return n.link.Send(c) == nil
+	return n.link.SendLocked(c) == nil
 }
 
 // blame makes err one that names the setting, where that alone can help.
@@ -117,53 +125,54 @@ func (n *node) blame(err error) error {
 	return err
 }
 
-// acquire sends c, which is to take the key for ttl.
-func (n *node) acquire(c *command, ttl time.Duration) {
+// send sends a command to this node alone.
+func (n *node) send(c *command) {
 	n.mu.Lock()
-	claim, before, known := &c.of.claims[n.index], n.lastUse(c.of), finding{}
-	switch {
-	case claim.over || n.unsure >= maxUnsure:
-		known = finding{vote: failed, err: errors.New("too many keys may be left on it: they are released when it answers")}
-	case before != nil && before.claims[n.index].phase == awaited:
-		known = finding{vote: failed, err: errors.New("has not answered an earlier acquire under this token")}
-	default:
-		n.takeOver(c.of)
-	}
-	if claim.phase != gone { // an earlier command may have left the key
-		c.request = acquireRequest(c.of, ttl, true)
-	}
-	n.sendLocked(c, acquires, known)
+	defer n.mu.Unlock()
+	n.sendLocked(c)
 }
 
-// release sends c, which is to delete the key.
-func (n *node) release(c *command) {
-	n.mu.Lock()
-	claim, known := &c.of.claims[n.index], finding{}
-	if claim.over = true; claim.phase == gone || claim.phase == awaited {
-		known.vote = refused
-		if claim.deleted {
-			known.vote = granted
-		}
-	}
-	n.sendLocked(c, releases, known)
-}
-
-// sendLocked sends c for its claim, unless its vote is known, and unlocks: commands of
-// one claim go out in the order in which it knows them.
-func (n *node) sendLocked(c *command, does deed, known finding) {
-	if c.does = does; known.vote != pending {
-		n.mu.Unlock()
-		c.cast(known)
-		return
-	}
-	if does != confirms {
-		n.change(c.of, func(claim *claim) { c.number = claim.sent(does) })
-	}
-	err := n.link.Send(c)
-	n.mu.Unlock()
-	if err != nil {
+// sendLocked sends c, unless its claim tells the vote.
+func (n *node) sendLocked(c *command) {
+	if known := n.noteLocked(c); known != nil {
+		c.castLocked(known)
+	} else if err := n.link.SendLocked(c); err != nil {
 		c.Done(&link.Result{Err: err})
 	}
+}
+
+// noteLocked enters c in its claim, or returns the vote of a command that is not to be sent.
+func (n *node) noteLocked(c *command) (known *finding) {
+	q := c.request
+	if q.of == nil {
+		return nil
+	}
+	switch ours := &q.of.claims[n.index]; q.does {
+	case confirms:
+		if q.ttl == noExpiry && ours.phase != held { // a key that an earlier use of the token has left must expire
+			return bare[refused]
+		}
+		return nil
+	case acquires:
+		if ours.over || n.unsure >= maxUnsure {
+			return tooUnsure
+		}
+		if before := n.lastUse(q.of); before != nil && before.claims[n.index].phase == awaited {
+			return tokenInUse
+		}
+		if n.takeOver(q.of); ours.phase != gone { // an earlier command may have left the key
+			c.request = acquireRequest(q.of, q.ttl, true)
+		}
+	case releases:
+		if ours.over = true; ours.phase == gone || ours.phase == awaited {
+			if ours.deleted {
+				return bare[granted]
+			}
+			return bare[refused]
+		}
+	}
+	n.change(q.of, func(ours *claim) { c.number = ours.sent(q.does) })
+	return nil
 }
 
 // adopt makes a claim on a key that was found there.
@@ -188,6 +197,12 @@ func (n *node) forget(of *entry, granted bool) {
 	}
 }
 
+// A release that the node has refused is repeated after a pause that doubles.
+const (
+	firstRepeat = 250 * time.Millisecond
+	lastRepeat  = 2 * time.Second
+)
+
 // Tick repeats the releases that are owed, if it is time, and reports whether the node
 // may still have a key of ours without our knowing. A key that has expired meanwhile
 // needs none: the node has refused to delete it, or is down.
@@ -198,13 +213,13 @@ func (n *node) Tick(now time.Time) (unsure bool) {
 	for _, of := range n.inCharge {
 		switch c := &of.claims[n.index]; {
 		case c.phase != doubt:
-		case c.over && of.expired(now) && !c.endless && (!c.late || !n.link.Connected()):
+		case c.over && of.expired(now) && !c.endless && (!c.late || !n.link.ConnectedLocked()):
 			n.change(of, (*claim).drop)
 		default:
 			owing = true
 			if repeat {
-				again := &command{node: n, request: releaseRequest(of, n.db), of: of, does: releases, number: c.sent(releases)}
-				if n.link.Send(again) != nil {
+				again := &command{node: n, request: releaseRequest(of, n.db), number: c.sent(releases)}
+				if n.link.SendLocked(again) != nil {
 					c.phase, repeat = doubt, false
 				}
 			}

@@ -1,5 +1,15 @@
 package redlock
 
+// vote is one node's answer.
+type vote uint8
+
+const (
+	pending vote = iota
+	granted      // yes: taken for us, extended, deleted, there
+	refused      // no: a foreign key, no key, not ours
+	failed       // no usable answer: its error says why
+)
+
 // tally counts the votes on one question. It does no I/O.
 type tally struct {
 	total           int // nodes configured, whatever their state
@@ -8,6 +18,17 @@ type tally struct {
 
 // majority is the quorum of total nodes.
 func majority(total int) int { return total/2 + 1 }
+
+func (t *tally) add(v vote) {
+	switch v {
+	case granted:
+		t.yes++
+	case refused:
+		t.no++
+	case failed:
+		t.failed++
+	}
+}
 
 func (t tally) missing() int { return t.total - t.yes - t.no - t.failed }
 

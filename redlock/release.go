@@ -141,7 +141,7 @@ func (l *Lock) free() *ballot {
 func (l *Lock) release(quiet bool) *ballot {
 	var r *request // one for all nodes, but where their databases differ
 	told := ""
-	return l.m.each(l.entry, func(n *node, c *command) {
+	return l.m.askEach(func(n *node) *request {
 		db := n.db
 		if quiet {
 			db = ""
@@ -149,8 +149,7 @@ func (l *Lock) release(quiet bool) *ballot {
 		if r == nil || db != told {
 			r, told = releaseRequest(l.entry, db), db
 		}
-		c.request = r
-		n.release(c)
+		return r
 	})
 }
 

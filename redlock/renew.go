@@ -39,7 +39,7 @@ func (l *Lock) renew() {
 		r = extendRequest(l.entry, noExpiry) // which a node that got its key back, with a TTL, may need
 	}
 	r.Unhurried = true
-	b := l.m.ask(r, l.entry)
+	b := l.m.ask(r)
 	l.renewal.Store(b)
 	l.lookIn(l.m.nodeTimeout(l.ttl))
 	b.when(decided, func() {

@@ -1,35 +1,57 @@
 package redlock
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
+	"github.com/redlock-go/redlock/internal/scripts"
 )
 
-// request is a command as all nodes get it, with the replies that mean yes and no, as
-// they come over the wire.
+// request is a command as all nodes get it.
 type request struct {
+	*kind
+	of  *entry        // whose claims it is for; nil: none
+	ttl time.Duration // that an acquire or an extend asks for
 	link.Request
-	yes, no  string
-	persists bool // takes the expiry off
 }
 
-// The scripts by their places in scripts.All. What they return is read in vote.go.
-const (
-	acquireScript = 1 + iota
-	admitScript
-	confirmScript
-	extendScript
-	lookScript
-	releaseScript
+// kind is what a request does to a claim, and the replies that mean yes and no, as they
+// come over the wire.
+type kind struct {
+	script  int // 0: a plain command
+	does    deed
+	yes, no string
+}
+
+var (
+	setKind     = &kind{0, acquires, "+OK", "$-1"}
+	existsKind  = &kind{0, confirms, ":1", ":0"}
+	pingKind    = &kind{0, confirms, "+PONG", ""}
+	acquireKind = scriptKind(scripts.Acquire, acquires, ":1", ":0")
+	admitKind   = scriptKind(scripts.Admit, confirms, ":1", ":0")
+	confirmKind = scriptKind(scripts.Confirm, confirms, ":1", ":0")
+	extendKind  = scriptKind(scripts.Extend, confirms, ":1", ":0")
+	lookKind    = scriptKind(scripts.Look, confirms, "", "$-1")
+	releaseKind = scriptKind(scripts.Release, releases, ":1", ":0")
 )
 
-// newRequest encodes a command, or what follows the text of a script.
-func newRequest(script int, writes bool, yes, no string, args ...string) *request {
-	r := &request{yes: yes, no: no}
+func scriptKind(text string, does deed, yes, no string) *kind {
+	return &kind{1 + slices.Index(scripts.All, text), does, yes, no}
+}
+
+// request encodes a command, or what follows the text of a script.
+func (k *kind) request(writes bool, args ...string) *request {
+	r := &request{kind: k}
 	r.Writes = writes
-	r.Encode(script, args...)
+	r.Encode(k.script, args...)
+	return r
+}
+
+// about has the request and its results entered in the claims of e.
+func (r *request) about(e *entry, ttl time.Duration) *request {
+	r.of, r.ttl = e, ttl
 	return r
 }
 
@@ -37,7 +59,7 @@ func newRequest(script int, writes bool, yes, no string, args ...string) *reques
 // uses the same key respects it, and there is no cheaper command.
 func setRequest(e *entry, ttl time.Duration) *request {
 	value := joinFence(e.token.text(), e.fence)
-	return newRequest(0, true, "+OK", "$-1", "SET", e.key, value, "NX", "PX", milliseconds(ttl))
+	return setKind.request(true, "SET", e.key, value, "NX", "PX", milliseconds(ttl)).about(e, ttl)
 }
 
 // acquireRequest tells who has the key, if another one has. With ours, a key that
@@ -50,8 +72,8 @@ func acquireRequest(e *entry, ttl time.Duration, ours bool) *request {
 	if e.fenced {
 		proposed = strconv.FormatInt(time.Now().UnixMicro(), 10)
 	}
-	return newRequest(acquireScript, true, ":1", ":0", append(keys,
-		e.token.text(), milliseconds(ttl), flag(ours), proposed, counterOf(e.key), flag(e.guarded))...)
+	return acquireKind.request(true, append(keys,
+		e.token.text(), milliseconds(ttl), flag(ours), proposed, counterOf(e.key), flag(e.guarded))...).about(e, ttl)
 }
 
 func flag(on bool) string {
@@ -63,21 +85,19 @@ func flag(on bool) string {
 
 // confirmRequest has a node that granted the lock know the fence that it got in the end.
 func confirmRequest(e *entry, grantedAs uint64) *request {
-	return newRequest(confirmScript, true, ":1", ":0", "2", e.key, ownKey,
+	return confirmKind.request(true, "2", e.key, ownKey,
 		joinFence(e.token.text(), grantedAs), strconv.FormatUint(e.fence, 10), counterOf(e.key))
 }
 
 // admitRequest lets the node grant locks of ttl at most, whatever it has forgotten.
 func admitRequest(ttl time.Duration) *request {
-	return newRequest(admitScript, true, ":1", ":0", "1", ownKey, "*", milliseconds(ttl))
+	return admitKind.request(true, "1", ownKey, "*", milliseconds(ttl))
 }
 
 // extendRequest makes the key last for ttl, if it holds the token; 0 only asks, and
 // noExpiry takes the expiry off.
 func extendRequest(e *entry, ttl time.Duration) *request {
-	r := newRequest(extendScript, ttl != 0, ":1", ":0", "1", e.key, e.token.text(), milliseconds(ttl))
-	r.persists = ttl == noExpiry
-	return r
+	return extendKind.request(ttl != 0, "1", e.key, e.token.text(), milliseconds(ttl)).about(e, ttl)
 }
 
 const noExpiry = -time.Millisecond
@@ -86,17 +106,22 @@ const noExpiry = -time.Millisecond
 // for it in db. A try that failed held nothing that anybody waits for: it leaves db
 // empty, and wakes no crowd that would only split the next vote.
 func releaseRequest(e *entry, db string) *request {
-	return newRequest(releaseScript, false, ":1", ":0", "1", e.key, e.token.text(), db)
+	return releaseKind.request(false, "1", e.key, e.token.text(), db).about(e, 0)
+}
+
+// dropRequest is releaseRequest for a token that we have no claim to.
+func dropRequest(key, token, db string) *request {
+	return releaseKind.request(false, "1", key, token, db)
 }
 
 // lookRequest asks what stands at the key. If that is touch, it is written again:
 // only so can replicas confirm it.
 func lookRequest(key, touch string) *request {
-	return newRequest(lookScript, touch != "", "", "$-1", "1", key, touch)
+	return lookKind.request(touch != "", "1", key, touch)
 }
 
-func existsRequest(key string) *request { return newRequest(0, false, ":1", ":0", "EXISTS", key) }
+func existsRequest(key string) *request { return existsKind.request(false, "EXISTS", key) }
 
-func pingRequest() *request { return newRequest(0, false, "+PONG", "", "PING") }
+func pingRequest() *request { return pingKind.request(false, "PING") }
 
 func milliseconds(ttl time.Duration) string { return strconv.FormatInt(ttl.Milliseconds(), 10) }

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
@@ -61,7 +60,7 @@ func newSentinel(cfg *settings.Node, path string, dial dialer) *sentinel {
 				return cfg.SentinelUsername, cfg.SentinelPassword, nil
 			},
 			ConnectTimeout: askTimeout, Silence: askTimeout,
-		}, unwatched{}))
+		}, unwatched{}, new(link.Mutex)))
 	}
 	return s
 }
@@ -127,13 +126,10 @@ func (s *sentinel) ask(ctx context.Context) (naming, error) {
 // question asks a Sentinel for the epoch and the address in one go, so that they
 // belong together.
 func (s *sentinel) question(l *link.Link, says naming, answers chan<- naming) {
-	var epoch atomic.Uint64      // where the link refuses the second question, both may be answered at once
 	l.Ask(func(r *link.Result) { // who may not ask for it gets none
-		n, _ := strconv.ParseUint(string(r.Reply.Field("config-epoch").Text), 10, 64)
-		epoch.Store(n)
+		says.epoch, _ = strconv.ParseUint(string(r.Reply.Field("config-epoch").Text), 10, 64)
 	}, "SENTINEL", "MASTER", s.master)
 	l.Ask(func(r *link.Result) {
-		says.epoch = epoch.Load()
 		says.address, says.err = readAddress(r)
 		answers <- says
 	}, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", s.master)

@@ -47,6 +47,8 @@ type conn struct {
 // left to one writer. So is the first one after many answers at once: more are about
 // to follow it, and to send them together saves a tenth of the time of 64 callers.
 type outbox struct {
+	flushNow func() // flush, made once so that it costs no allocation
+
 	wake chan struct{} // capacity 1: the writer has something to do
 	turn chan struct{} // capacity 1: full while somebody writes
 	busy []byte        // what is being written; belongs to whoever has the turn
@@ -56,10 +58,22 @@ type outbox struct {
 	many bool          // the last read has brought several answers; guarded by link.mu
 }
 
+// sendLocked has r written. Its sender writes only where nothing is in flight, so that
+// there is room in the socket's buffer.
+func (c *conn) sendLocked(r *Request) {
+	switch {
+	case len(c.out) > 0: // whoever is about to write that takes r along
+	case len(c.link.queue) == 1 && !c.many && !r.Unhurried && offer(c.turn):
+		c.link.mu.AfterUnlock(c.flushNow)
+	default:
+		offer(c.wake)
+	}
+	c.putLocked(r)
+}
+
 // putLocked adds a command to what is written next.
-func (c *conn) putLocked(command Command) {
+func (c *conn) putLocked(r *Request) {
 	c.idle = 0
-	r := command.Request()
 	switch {
 	case r.Script == 0:
 		c.out = appendHeader(c.out, '*', r.elements)
@@ -145,9 +159,10 @@ func (c *conn) read() error {
 			l.mu.Lock()
 			l.queue, l.overdue = slices.Delete(l.queue, 0, len(answers)), 0
 			c.many = len(answers) > 1
+			err = cmp.Or(deliverLocked(answers), err)
 			l.mu.Unlock()
 		}
-		if err := cmp.Or(deliver(answers), err); err != nil {
+		if err != nil {
 			return err
 		}
 		clear(answers) // a quiet connection keeps no command alive
@@ -179,10 +194,10 @@ func (c *conn) match(b []byte, due []Command, answers []answer) (_ []answer, use
 	return answers, used, err
 }
 
-// deliver hands results out. It returns an error where a reply cannot be trusted,
+// deliverLocked hands results out. It returns an error where a reply cannot be trusted,
 // or shows that this is not the server any more that it was: what comes behind the
 // first is not believed.
-func deliver(answers []answer) (wrong error) {
+func deliverLocked(answers []answer) (wrong error) {
 	for i := range answers {
 		a := &answers[i]
 		if errors.Is(wrong, ErrOutOfStep) {

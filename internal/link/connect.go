@@ -103,6 +103,7 @@ func (l *Link) connect(limit time.Duration) (*conn, error) {
 func (l *Link) open(ctx context.Context, address string, limit time.Duration) (*conn, error) {
 	c := &conn{link: l, server: Server{Address: address}}
 	c.wake, c.turn = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.flushNow = func() { c.flush(l.cfg.Silence) }
 	c.ctx, c.end = context.WithCancelCause(l.life)
 	var own *redis.Client
 	var err error

@@ -22,7 +22,7 @@ import (
 // Command is one request on its way to a server.
 type Command interface {
 	Request() *Request
-	// Done gets the result. No mutex of the link is held; it must not wait. The
+	// Done gets the result. The link's [Mutex] is held; it must not wait. The
 	// text of the reply is overwritten once Done has returned. It reports whether
 	// the reply can be one to this command: if not, the connection is out of step.
 	Done(r *Result) (fits bool)
@@ -90,7 +90,7 @@ type Link struct {
 	die  context.CancelCauseFunc
 	work sync.WaitGroup // every goroutine of the link
 
-	mu      sync.Mutex
+	mu      *Mutex
 	queue   []Command // the commands without a result, in order; guarded by mu, as is all below
 	running bool      // run is at work
 	conn    *conn     // nil: the queue waits for one
@@ -114,8 +114,8 @@ type Owner interface {
 }
 
 // New makes a link. It does no I/O.
-func New(cfg Config, owner Owner) *Link {
-	l := &Link{cfg: cfg, owner: owner}
+func New(cfg Config, owner Owner, mu *Mutex) *Link {
+	l := &Link{cfg: cfg, owner: owner, mu: mu}
 	l.life, l.die = context.WithCancelCause(context.Background())
 	l.listener = listener{
 		link: l, wake: make(chan struct{}, 1), channels: make(map[string]func()), changed: make(map[string]func()),
@@ -123,41 +123,34 @@ func New(cfg Config, owner Owner) *Link {
 	return l
 }
 
-// Send takes c, or returns why it cannot be sent; c gets no result then. It never
-// waits: it writes itself only where nothing is in flight, so that there is room in
-// the socket's buffer.
-func (l *Link) Send(c Command) error {
-	l.mu.Lock()
-	if err := l.refusalLocked(); err != nil {
-		l.mu.Unlock()
-		return err
+// SendLocked takes c, or returns why it cannot be sent; c gets no result then.
+func (l *Link) SendLocked(c Command) error {
+	switch {
+	case l.life.Err() != nil:
+		return ErrClosed
+	case l.refusal != nil:
+		return l.refusal
+	case len(l.queue) >= maxCommands, l.conn != nil && len(l.conn.out) >= maxBytes:
+		return errStalled
 	}
 	l.queue = append(l.queue, c)
-	to := l.conn
-	if to == nil {
-		if !l.running {
-			l.running = true
-			l.work.Go(l.run)
-		}
-		l.mu.Unlock()
-		return nil
-	}
-	to.putLocked(c)
-	alone := len(l.queue) == 1 && !to.many && !c.Request().Unhurried && offer(to.turn)
-	l.mu.Unlock()
-	if alone {
-		to.flush(l.cfg.Silence)
-	} else {
-		offer(to.wake)
+	if l.conn != nil {
+		l.conn.sendLocked(c.Request())
+	} else if !l.running {
+		l.running = true
+		l.work.Go(l.run)
 	}
 	return nil
 }
 
-// Ask sends a plain command, to which any reply fits, and gives done the result.
+// Ask sends a plain command, to which any reply fits, and gives done the result, as
+// [Command] says.
 func (l *Link) Ask(done func(*Result), args ...string) {
 	c := &inquiry{done: done}
 	c.request.Encode(0, args...)
-	if err := l.Send(c); err != nil {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.SendLocked(c); err != nil {
 		done(&Result{Err: err})
 	}
 }
@@ -174,24 +167,8 @@ func (c *inquiry) Done(r *Result) (fits bool) {
 	return true
 }
 
-// Connected reports whether there is a connection now.
-func (l *Link) Connected() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.conn != nil
-}
-
-func (l *Link) refusalLocked() error {
-	switch {
-	case l.life.Err() != nil:
-		return ErrClosed
-	case l.refusal != nil:
-		return l.refusal
-	case len(l.queue) >= maxCommands, l.conn != nil && len(l.conn.out) >= maxBytes:
-		return errStalled
-	}
-	return nil
-}
+// ConnectedLocked reports whether there is a connection now.
+func (l *Link) ConnectedLocked() bool { return l.conn != nil }
 
 // Close ends the connection behind what was sent on it, and waits for every
 // goroutine of the link.
@@ -246,7 +223,7 @@ func (l *Link) serve(c *conn) error {
 	l.mu.Lock()
 	l.conn, l.refusal, l.overdue = c, nil, 0
 	for _, command := range l.queue {
-		c.putLocked(command)
+		c.putLocked(command.Request())
 	}
 	l.mu.Unlock()
 	l.owner.Up()
@@ -273,12 +250,12 @@ func (l *Link) serve(c *conn) error {
 // they were not lost with a connection, others are refused until there is one.
 func (l *Link) drop(lost bool, err error) bool {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	dropped := l.queue
 	l.queue, l.conn = nil, nil
 	if !lost {
 		l.refusal = err
 	}
-	l.mu.Unlock()
 	for _, command := range dropped {
 		command.Done(&Result{Err: err, Lost: lost})
 	}

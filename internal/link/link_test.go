@@ -42,7 +42,7 @@ func bubble(t *testing.T, f func(t *testing.T, r *rig)) {
 			TLS:            func(string) *tls.Config { return nil },
 			Credentials:    func(context.Context) (string, string, error) { return "", "", nil },
 			ConnectTimeout: 2 * time.Second, Silence: time.Second,
-		}, r)
+		}, r, new(Mutex))
 		t.Cleanup(r.Close)
 		f(t, r)
 	})
@@ -77,12 +77,18 @@ func (q *question) Done(r *Result) (fits bool) {
 	return !r.Reply.Is("+what nobody has asked for")
 }
 
+func (r *rig) send(c Command) error {
+	r.Link.mu.Lock()
+	defer r.Link.mu.Unlock()
+	return r.SendLocked(c)
+}
+
 // ask sends a command that must be taken.
 func (r *rig) ask(args ...string) *question {
 	r.t.Helper()
 	q := &question{rig: r}
 	q.request.Encode(0, args...)
-	if err := r.Send(q); err != nil {
+	if err := r.send(q); err != nil {
 		r.t.Fatalf("%q: %v", args, err)
 	}
 	return q
@@ -142,7 +148,7 @@ func TestATimeOutOfTheLinkIsNeverTakenForThatOfACaller(t *testing.T) {
 		}
 		first := r.ask("PING")
 		pass(10 * time.Second)
-		for _, err := range []error{first.result().Err, r.Send(&question{rig: r})} {
+		for _, err := range []error{first.result().Err, r.send(&question{rig: r})} {
 			if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(fmt.Sprint(err), "the tunnel is shut") {
 				t.Errorf("got %v", err)
 			}
@@ -229,7 +235,7 @@ func TestAFullLinkRefusesAtOnce(t *testing.T) {
 			for ; err == nil && sent <= maxCommands; sent++ {
 				q := &question{rig: r}
 				q.request.Encode(0, "ECHO", text)
-				err = r.Send(q)
+				err = r.send(q)
 			}
 			if !errors.Is(err, errStalled) || sent*size > 3*maxBytes || time.Since(begun) != 0 {
 				t.Errorf("got %v for command %d after %v", err, sent, time.Since(begun))
