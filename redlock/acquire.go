@@ -113,7 +113,10 @@ func (m *Manager) try(ctx context.Context, o *lockOptions) (*Lock, *ballot, erro
 		// Those who are as fast as the others tell whether the votes are split.
 		b.await(ctx, min(max(time.Since(l.start), leastTrip), timeout), complete)
 	}
-	err := l.judge(ctx, b)
+	var err error
+	if t.verdict() != won || !before(time.Now(), l.until) {
+		err = l.judge(ctx, b)
+	}
 	if err == nil && o.fence {
 		err = l.agreeOnFence(ctx, "lock", b)
 	}

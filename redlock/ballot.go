@@ -74,6 +74,7 @@ func (b *ballot) when(enough func(tally) bool, then func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if enough(b.tally) {
+		b.thatFar = b.tally
 		b.mu.AfterUnlock(then)
 	} else {
 		b.enough, b.then = enough, then
@@ -85,6 +86,9 @@ func (b *ballot) when(enough func(tally) bool, then func()) {
 // ends.
 func (b *ballot) wait(ctx context.Context, timeout time.Duration, enough func(tally) bool) tally {
 	if b.await(ctx, timeout, enough) {
+		return b.thatFar // which needs no mutex
+	}
+	if ctx.Err() == nil && b.open.Err() == nil {
 		b.timeOut(timeout)
 	}
 	return b.sum()
@@ -101,8 +105,8 @@ type sleeper struct {
 	stop  context.CancelFunc
 }
 
-// await waits until the votes are enough, and reports whether d passed first.
-func (b *ballot) await(ctx context.Context, d time.Duration, enough func(tally) bool) (late bool) {
+// await waits for d at most, and reports whether the votes are enough.
+func (b *ballot) await(ctx context.Context, d time.Duration, enough func(tally) bool) bool {
 	s, used := b.sleepers.Get().(*sleeper)
 	if !used {
 		woken := make(chan struct{}, 1)
@@ -119,13 +123,13 @@ func (b *ballot) await(ctx context.Context, d time.Duration, enough func(tally) 
 		select {
 		case <-s.woken:
 			b.sleepers.Put(s) // one that was not woken may be yet, and is no good for another wait
-			return false
+			return true
 		case <-ctx.Done():
 			return false
 		case <-s.alarm.Done():
 		}
 	}
-	return b.open.Err() == nil
+	return false
 }
 
 // timeOut has the nodes that are silent fail.

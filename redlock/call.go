@@ -106,6 +106,9 @@ func (m *Manager) tellTaken(ctx context.Context, o *lockOptions, l *Lock, err er
 	if refused || l == nil && err == nil { // a function of the caller's panics
 		return
 	}
+	if h := m.events; h.Acquired == nil && h.Refused == nil && h.Waited == nil {
+		return
+	}
 	told := err != nil
 	defer func() {
 		if !told { // a hook panics, and nobody gets the lock

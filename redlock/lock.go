@@ -128,13 +128,8 @@ func (l *Lock) Until() time.Time {
 // Remaining is how long the lock can still be trusted: 0 once it is over, the largest
 // Duration if it does not expire.
 func (l *Lock) Remaining() time.Duration {
-	switch {
-	case l.Err() != nil:
-		return 0
-	case l.noExpiry:
-		return math.MaxInt64
-	}
-	return remaining(time.Now(), l.Until())
+	left, _ := l.check()
+	return left
 }
 
 // Valid reports whether the lock can be trusted now. It turns false strictly
@@ -161,14 +156,26 @@ func (l *Lock) lifetime() context.Context {
 
 // Err is nil while the lock is valid; then ErrExpired, ErrLost or ErrReleased.
 func (l *Lock) Err() error {
+	_, cause := l.check()
+	return cause
+}
+
+// check returns what is left of the lock, or why it is over.
+func (l *Lock) check() (left time.Duration, cause error) {
 	l.mu.Lock()
 	cause, until := l.cause, l.until
 	l.mu.Unlock()
-	if cause != nil || l.noExpiry || before(time.Now(), until) {
-		return cause
+	switch {
+	case cause != nil:
+		return 0, cause
+	case l.noExpiry:
+		return math.MaxInt64, nil
+	}
+	if left = remaining(time.Now(), until); left > 0 {
+		return left, nil
 	}
 	l.lose(ErrExpired) // whoever finds it over ends it: Done is closed with it
-	return l.Err()
+	return l.check()
 }
 
 // Context returns a context that ends when parent does, or when the lock is

@@ -36,10 +36,11 @@ type command struct {
 
 // count is the tally of a ballot, and who is told of its votes.
 type count struct {
-	tally  tally
-	enough func(tally) bool       // see ballot.when; nil: nobody waits
-	then   func()                 // as enough
-	each   func(node int, v vote) // see ballot.onEach
+	tally   tally
+	thatFar tally                  // when the votes were enough
+	enough  func(tally) bool       // see ballot.when; nil: nobody waits
+	then    func()                 // as enough
+	each    func(node int, v vote) // see ballot.onEach
 }
 
 // Request is what a link sends.
@@ -85,7 +86,7 @@ func (c *command) castLocked(f *finding) {
 		c.node.mu.AfterUnlock(func() { each(c.node.index, f.vote) })
 	}
 	if to.enough != nil && to.enough(to.tally) {
-		to.enough = nil
+		to.enough, to.thatFar = nil, to.tally
 		c.node.mu.AfterUnlock(to.then)
 	}
 }

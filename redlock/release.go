@@ -23,7 +23,7 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) error {
 	ended := lock.Valid() && lock.end(ErrReleased) // one whose time is over ends as that, also where its timer is late
 	defer func() {
 		m.leave() // also after a panic, and first: a hook may close the manager
-		if ended {
+		if ended && m.events.Released != nil {
 			lock.event(ctx, begun, err).tell(m.events.Released)
 		}
 	}()

@@ -130,7 +130,7 @@ func (r Reply) Field(name string) (value Reply) {
 
 // Is reports whether the reply is exactly this, as it comes over the wire: "+OK",
 // ":1", or "$-1" for nothing.
-func (r Reply) Is(what string) bool {
+func (r *Reply) Is(what string) bool {
 	if r.Null {
 		return r.Kind == '$' && what == "$-1"
 	}
@@ -146,6 +146,6 @@ func (r Reply) Error() error {
 }
 
 // HasCode reports whether the reply is an error that begins with one of codes.
-func (r Reply) HasCode(codes ...string) bool {
+func (r *Reply) HasCode(codes ...string) bool {
 	return r.Kind == '-' && HasCode(r.Error(), codes...)
 }
