@@ -178,7 +178,7 @@ func (m *Manager) lock(ctx context.Context, o *lockOptions) (*Lock, error) {
 	l := m.lines.join(o.key)
 	defer l.leave()
 	if o.alone {
-		return l.keepAsking(ctx, o)
+		return m.keepAsking(ctx, o, l)
 	}
 	o.waited = len(l.head) == 0
 	var failure error
@@ -192,7 +192,7 @@ func (m *Manager) lock(ctx context.Context, o *lockOptions) (*Lock, error) {
 		return nil, failure
 	}
 	failure = nil
-	lock, err := l.keepAsking(ctx, o)
+	lock, err := m.keepAsking(ctx, o, l)
 	if errors.Is(err, ErrNoQuorum) && ctx.Err() == nil {
 		failure = err
 	}
@@ -200,20 +200,20 @@ func (m *Manager) lock(ctx context.Context, o *lockOptions) (*Lock, error) {
 }
 
 // keepAsking tries until it has the lock or has to give up.
-func (l *line) keepAsking(ctx context.Context, o *lockOptions) (*Lock, error) {
+func (m *Manager) keepAsking(ctx context.Context, o *lockOptions, l *line) (*Lock, error) {
 	o.tells = o.tells || o.backoff != nil // the first pause may be longer than the holder's TTL
 	var last *QuorumError                 // of the last try that was not cut short
-	for tries, barren := 0, 0; ctx.Err() == nil && l.m.open.Err() == nil; {
+	for tries, barren := 0, 0; ctx.Err() == nil && m.open.Err() == nil; {
 		freed, after := l.prepare()
-		if own := l.m.holder(o.key); own != nil && !o.alone && own.Token() != o.token { // the nodes would say no
+		if own := m.holder(o.key); own != nil && !o.alone && own.Token() != o.token { // the nodes would say no
 			o.waited = true
-			pause(min(own.Remaining(), l.m.cfg.RetryDelayMax), freed, ctx.Done(), l.m.open.Done()) // no message may come
+			pause(min(own.Remaining(), m.cfg.RetryDelayMax), freed, ctx.Done(), m.open.Done()) // no message may come
 			continue
 		}
-		if !pause(after, ctx.Done(), l.m.open.Done(), nil) {
+		if !pause(after, ctx.Done(), m.open.Done(), nil) {
 			break
 		}
-		lock, b, err := l.m.contend(ctx, o)
+		lock, b, err := m.contend(ctx, o)
 		if b != nil && ctx.Err() != nil && !decided(b.sum()) {
 			break // it was cut short, and says nothing
 		}
@@ -227,7 +227,7 @@ func (l *line) keepAsking(ctx context.Context, o *lockOptions) (*Lock, error) {
 		if tries == o.attempts || barren >= barrenTries && time.Since(o.begun) >= patience {
 			return nil, err
 		}
-		most := l.m.backoff(tries)
+		most := m.backoff(tries)
 		if o.backoff != nil {
 			most = o.backoff(tries)
 		}
@@ -236,13 +236,13 @@ func (l *line) keepAsking(ctx context.Context, o *lockOptions) (*Lock, error) {
 		if l.listen(b) && !told {
 			continue // no message will wake us, and only the next question says for how long it is taken
 		}
-		pause(min(most, b.freeIn()), freed, ctx.Done(), l.m.open.Done())
+		pause(min(most, b.freeIn()), freed, ctx.Done(), m.open.Done())
 	}
 	if last != nil {
 		last.ended = ctx.Err()
 		return nil, last
 	}
-	if l.m.holder(o.key) != nil {
+	if m.holder(o.key) != nil {
 		return nil, fmt.Errorf("%w by this manager: %w", ErrTaken, cmp.Or(ctx.Err(), ErrClosed))
 	}
 	return nil, cmp.Or(ctx.Err(), ErrClosed)

@@ -13,8 +13,6 @@ import (
 	"github.com/redlock-go/redlock/internal/settings"
 )
 
-const maxOwner = 256 // bytes
-
 // Config is what a file can say. In JSON and YAML its keys are the names of the
 // fields in snake case, as node_timeout, and durations are written as for
 // [time.ParseDuration]. Printed, logged or encoded, it shows its nodes without
@@ -138,4 +136,23 @@ func (c *Config) checkInterval(ttl time.Duration) error {
 			"expected %v at most, half of what drift and margin leave of a TTL of %v, got %v", most, ttl, c.RenewInterval)
 	}
 	return nil
+}
+
+// places are the settings by their names in a file.
+func (c *Config) places() map[string]any {
+	return map[string]any{
+		"nodes":           (*nodeList)(&c.Nodes),
+		"ttl":             &c.TTL,
+		"node_timeout":    &c.NodeTimeout,
+		"retry_delay_min": &c.RetryDelayMin,
+		"retry_delay_max": &c.RetryDelayMax,
+		"attempts":        &c.Attempts,
+		"drift_factor":    &c.DriftFactor,
+		"margin":          &c.Margin,
+		"key_prefix":      &c.KeyPrefix,
+		"owner":           &c.Owner,
+		"auto_renew":      &c.AutoRenew,
+		"renew_interval":  &c.RenewInterval,
+		"restart_guard":   &c.RestartGuard,
+	}
 }

@@ -2,40 +2,10 @@ package redlock
 
 import (
 	"encoding/json"
-	"fmt"
-	"log/slog"
 	"strings"
 
 	"github.com/redlock-go/redlock/internal/settings"
 )
-
-// places are the settings by their names in a file.
-func (c *Config) places() map[string]any {
-	return map[string]any{
-		"nodes":           (*nodeList)(&c.Nodes),
-		"ttl":             &c.TTL,
-		"node_timeout":    &c.NodeTimeout,
-		"retry_delay_min": &c.RetryDelayMin,
-		"retry_delay_max": &c.RetryDelayMax,
-		"attempts":        &c.Attempts,
-		"drift_factor":    &c.DriftFactor,
-		"margin":          &c.Margin,
-		"key_prefix":      &c.KeyPrefix,
-		"owner":           &c.Owner,
-		"auto_renew":      &c.AutoRenew,
-		"renew_interval":  &c.RenewInterval,
-		"restart_guard":   &c.RestartGuard,
-	}
-}
-
-// nodeList is read from whatever ParseNodes takes.
-type nodeList []Node
-
-// Set is for package settings.
-func (l *nodeList) Set(given any) (err error) {
-	*l, err = ParseNodes(given)
-	return err
-}
 
 // UnmarshalJSON reads a Config whose keys are the names of its fields in snake
 // case. Durations are strings as for [time.ParseDuration], nodes are what
@@ -99,26 +69,6 @@ func (n *Node) set(given any, err error) error {
 	}
 	return configError(err)
 }
-
-// invalidNode is all that is shown of a Node that is not valid: it may hold a
-// password in any field.
-const invalidNode = "invalid node"
-
-// String is what the node is called in errors and logs: host:port[/db],
-// unix:path, sentinel:master, or a client's own address.
-func (n Node) String() string {
-	valid, err := settings.ParseNode(n, "")
-	if err != nil {
-		return invalidNode
-	}
-	return valid.Name()
-}
-
-// Format prints String with every verb, so that none shows a password.
-func (n Node) Format(f fmt.State, verb rune) { formatAs(f, verb, n.String()) }
-
-// LogValue is String.
-func (n Node) LogValue() slog.Value { return slog.StringValue(n.String()) }
 
 // MarshalJSON writes the mapping that UnmarshalJSON reads. User names,
 // passwords, Credentials and the Dialer are left out, and so is all of TLS but

@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -149,25 +148,6 @@ func oneLine(errs []error) string {
 		lines[i] = strings.Join(strings.FieldsFunc(err.Error(), unicode.IsControl), " ")
 	}
 	return strings.Join(lines, "; ")
-}
-
-// explain adds to the error of a call what it does not say: the call, the resource, and
-// the error of a ctx that has ended. A call that Close has cut short fails for that
-// reason, and not for what Close did.
-func (m *Manager) explain(ctx context.Context, op, resource string, err error) error {
-	_, bad := err.(*ConfigError) //nolint:errorlint // one that is wrapped is a node's
-	switch {
-	case err == nil, bad:
-		return err
-	case m.open.Err() != nil:
-		return ErrClosed
-	case !errors.As(err, new(*QuorumError)):
-		err = &refinement{text: fmt.Sprintf("redlock: %s %q: %s", op, resource, plain(err)), of: err}
-	}
-	if ctx.Err() == nil || errors.Is(err, ctx.Err()) {
-		return err
-	}
-	return fmt.Errorf("%w; %w", err, ctx.Err())
 }
 
 // plain is the text of an error that stands inside another one of this library.

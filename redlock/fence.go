@@ -2,25 +2,8 @@ package redlock
 
 import (
 	"context"
-	"hash/fnv"
-	"strconv"
 	"time"
 )
-
-// The numbers of all resources are in one hash on each node. Resources share its
-// counters, so that it does not grow with their names; a number that is higher for that
-// is as good.
-const (
-	ownKey   = reservedKeys + "fence}"
-	counters = 1024
-)
-
-// counterOf is the number of the counter that a key uses.
-func counterOf(key string) string {
-	hash := fnv.New32a()
-	_, _ = hash.Write([]byte(key))
-	return strconv.FormatUint(uint64(hash.Sum32()%counters), 10)
-}
 
 // agreeOnFence takes the highest number that the votes of b hold for the lock's fence.
 // The next holder gets a higher one from any node whose counter has reached it, so a

@@ -194,44 +194,6 @@ func (l *Lock) Fence() uint64 { return l.entry.fence }
 // Carry is the value given by [WithCarry].
 func (l *Lock) Carry() any { return l.carry }
 
-// hold starts the life of a lock that was won. An older one of the same key cannot
-// have a majority any more: it is over before the new one is returned.
-func (l *Lock) hold(renew bool) error {
-	l.renewed = renew || l.noExpiry // which is confirmed
-	m := l.m
-	m.mu.Lock()
-	older, open := m.held[l.entry.key], m.held != nil
-	if open {
-		m.held[l.entry.key] = l
-	}
-	m.mu.Unlock()
-	if !open {
-		return ErrClosed
-	}
-	if older != nil {
-		older.lose(ErrLost)
-	}
-	l.lookIn(jitter(max(l.next(), 0))) // locks that were taken at once are not renewed at once
-	return nil
-}
-
-// beginWith counts in a call for a lock, which must be one of this manager.
-func (m *Manager) beginWith(lock *Lock) error {
-	err := m.begin()
-	switch {
-	case err != nil:
-		return err
-	case lock == nil:
-		err = configErrorf("lock", "expected one that Lock, TryLock, Do or Resume returned, got nil")
-	case lock.m != m:
-		err = configErrorf("lock", "expected one of this manager, got one of another")
-	default:
-		return nil
-	}
-	m.leave()
-	return err
-}
-
 // event is what the hooks are told about a lock that was acquired. begun is zero
 // where no call has brought it about.
 func (l *Lock) event(ctx context.Context, begun time.Time, err error) LockEvent {

@@ -89,7 +89,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	m.open, m.shut = context.WithCancel(context.Background())
 	m.all = newNodes(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
 	m.nodes.mu = m.all[0].mu
-	m.events.tasks, m.lines = &m.tasks, lines{m: m, byKey: make(map[string]*line)}
+	m.events.tasks, m.lines = &m.tasks, lines{nodes: &m.nodes, byKey: make(map[string]*line)}
 	for _, warning := range warnings {
 		m.log.Warn("redlock: " + warning)
 	}
@@ -195,4 +195,40 @@ func (m *Manager) holder(key string) *Lock {
 // Format prints the names of the manager's nodes.
 func (m *Manager) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "redlock.Manager{%s}", strings.Join(nodeNames(m.cfg.Nodes), ", "))
+}
+
+// explain adds to the error of a call what it does not say: the call, the resource, and
+// the error of a ctx that has ended. A call that Close has cut short fails for that
+// reason, and not for what Close did.
+func (m *Manager) explain(ctx context.Context, op, resource string, err error) error {
+	_, bad := err.(*ConfigError) //nolint:errorlint // one that is wrapped is a node's
+	switch {
+	case err == nil, bad:
+		return err
+	case m.open.Err() != nil:
+		return ErrClosed
+	case !errors.As(err, new(*QuorumError)):
+		err = &refinement{text: fmt.Sprintf("redlock: %s %q: %s", op, resource, plain(err)), of: err}
+	}
+	if ctx.Err() == nil || errors.Is(err, ctx.Err()) {
+		return err
+	}
+	return fmt.Errorf("%w; %w", err, ctx.Err())
+}
+
+// beginWith counts in a call for a lock, which must be one of this manager.
+func (m *Manager) beginWith(lock *Lock) error {
+	err := m.begin()
+	switch {
+	case err != nil:
+		return err
+	case lock == nil:
+		err = configErrorf("lock", "expected one that Lock, TryLock, Do or Resume returned, got nil")
+	case lock.m != m:
+		err = configErrorf("lock", "expected one of this manager, got one of another")
+	default:
+		return nil
+	}
+	m.leave()
+	return err
 }

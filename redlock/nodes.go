@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
+	"log/slog"
 	"net"
 	"time"
 
@@ -146,4 +148,33 @@ func nodeNames(nodes []Node) []string {
 		}
 	}
 	return names
+}
+
+// invalidNode is all that is shown of a Node that is not valid: it may hold a
+// password in any field.
+const invalidNode = "invalid node"
+
+// String is what the node is called in errors and logs: host:port[/db],
+// unix:path, sentinel:master, or a client's own address.
+func (n Node) String() string {
+	valid, err := settings.ParseNode(n, "")
+	if err != nil {
+		return invalidNode
+	}
+	return valid.Name()
+}
+
+// Format prints String with every verb, so that none shows a password.
+func (n Node) Format(f fmt.State, verb rune) { formatAs(f, verb, n.String()) }
+
+// LogValue is String.
+func (n Node) LogValue() slog.Value { return slog.StringValue(n.String()) }
+
+// nodeList is read from whatever ParseNodes takes.
+type nodeList []Node
+
+// Set is for package settings.
+func (l *nodeList) Set(given any) (err error) {
+	*l, err = ParseNodes(given)
+	return err
 }

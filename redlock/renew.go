@@ -3,12 +3,34 @@ package redlock
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 )
 
 // confirmEvery is how often a lock is confirmed at the least, also where it has been
 // extended far ahead.
 const confirmEvery = time.Minute
+
+// hold starts the life of a lock that was won. An older one of the same key cannot
+// have a majority any more: it is over before the new one is returned.
+func (l *Lock) hold(renew bool) error {
+	l.renewed = renew || l.noExpiry // which is confirmed
+	m := l.m
+	m.mu.Lock()
+	older, open := m.held[l.entry.key], m.held != nil
+	if open {
+		m.held[l.entry.key] = l
+	}
+	m.mu.Unlock()
+	if !open {
+		return ErrClosed
+	}
+	if older != nil {
+		older.lose(ErrLost)
+	}
+	l.lookIn(jitter(max(l.next(), 0))) // locks that were taken at once are not renewed at once
+	return nil
+}
 
 // lookIn has the lock looked at after d, or at its end if that is earlier.
 func (l *Lock) lookIn(d time.Duration) { l.m.schedule.set(l, min(d, l.Remaining())) }
@@ -80,4 +102,53 @@ func (l *Lock) next() time.Duration {
 // most.
 func (m *Manager) renewInterval(ttl time.Duration) time.Duration {
 	return cmp.Or(m.cfg.RenewInterval, max(min(ttl/3, m.cfg.longestInterval(ttl), confirmEvery), time.Millisecond))
+}
+
+// extended takes the votes on whether the nodes keep the lock for ttl from start. With
+// ttl 0 that was only a question, and puts no renewal off. If the lock is over by now,
+// they prove nothing: its own release may have brought them about.
+func (l *Lock) extended(ctx context.Context, op string, b *ballot, start time.Time, ttl time.Duration) error {
+	verdict := ErrNoQuorum
+	switch b.sum().verdict() {
+	case won:
+		if ttl == 0 {
+			return l.Err()
+		}
+		l.mu.Lock()
+		until := l.trustedFor(start, ttl)
+		if l.cause == nil && before(time.Now(), l.until) && until.After(l.until) { // too late an answer revives nothing
+			l.until = until
+		}
+		l.mu.Unlock()
+		if err := l.Err(); err != nil {
+			return err
+		}
+		l.lookIn(l.next())
+		b.onEach(func(node int, v vote) {
+			if v == refused {
+				l.heal(l.m.all[node])
+			}
+		})
+		return nil
+	case beaten:
+		verdict = ErrLost
+		l.lose(verdict)
+		if err := l.Err(); !errors.Is(err, verdict) {
+			return err
+		}
+	}
+	return b.error(ctx, op, l.Resource(), verdict)
+}
+
+// heal gives the key back to a node that lacks it, now that a majority has confirmed
+// the token, for as long as the lock is trusted. It does not count before it is
+// confirmed in its turn.
+func (l *Lock) heal(n *node) {
+	ttl := l.ttl
+	if !l.noExpiry {
+		ttl = ttlFor(l.Remaining(), l.m.cfg.DriftFactor, l.m.cfg.Margin)
+	}
+	if l.Err() == nil {
+		n.send(&command{node: n, request: setRequest(l.entry, ttl)})
+	}
 }

@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"hash/fnv"
 	"slices"
 	"strconv"
 	"time"
@@ -125,3 +126,18 @@ func existsRequest(key string) *request { return existsKind.request(false, "EXIS
 func pingRequest() *request { return pingKind.request(false, "PING") }
 
 func milliseconds(ttl time.Duration) string { return strconv.FormatInt(ttl.Milliseconds(), 10) }
+
+// The fences of all resources are in one hash on each node. Resources share its
+// counters, so that it does not grow with their names; a number that is higher for that
+// is as good.
+const (
+	ownKey   = reservedKeys + "fence}"
+	counters = 1024
+)
+
+// counterOf is the number of the counter that a key uses.
+func counterOf(key string) string {
+	hash := fnv.New32a()
+	_, _ = hash.Write([]byte(key))
+	return strconv.FormatUint(uint64(hash.Sum32()%counters), 10)
+}

@@ -13,8 +13,8 @@ const (
 	// It is fixed: by it the owner's label behind it is found.
 	randomLength = 32
 
-	// maxToken is the largest token that a caller may choose, in bytes.
-	maxToken = 512
+	maxToken = 512 // bytes of a token that a caller chooses
+	maxOwner = 256 // bytes of the label
 
 	// fenceMark stands between a token and its fence in a value. No token has a
 	// control character.

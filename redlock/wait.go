@@ -8,8 +8,8 @@ import (
 
 // lines are the callers of a manager that wait for a lock, by its key.
 type lines struct {
-	m     *Manager
-	mu    sync.Mutex       // no other is taken under it but those of a ballot and of a link
+	nodes *nodes
+	mu    sync.Mutex       // no other is taken under it but that of the nodes
 	byKey map[string]*line // guarded by mu, as are the lines
 }
 
@@ -59,7 +59,7 @@ func (l *line) leave() {
 	}
 	delete(l.byKey, l.key)
 	if l.free != nil {
-		for _, n := range l.m.all {
+		for _, n := range l.nodes.all {
 			n.link.Ignore(n.channel(l.key))
 		}
 	}
@@ -111,7 +111,7 @@ func (l *line) listenLocked() {
 		return
 	}
 	l.free = make(map[int]bool)
-	for i, n := range l.m.all {
+	for i, n := range l.nodes.all {
 		n.link.Listen(n.channel(l.key), func() { l.noteRelease(i) })
 	}
 }
@@ -122,7 +122,7 @@ func (l *line) listenLocked() {
 func (l *line) noteRelease(node int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.free[node] = true; len(l.free) >= majority(len(l.m.all)) {
+	if l.free[node] = true; len(l.free) >= majority(len(l.nodes.all)) {
 		l.wakeLocked()
 	}
 }
@@ -145,7 +145,7 @@ func (ls *lines) passOn(key string) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := ls.byKey[key]
-	if l == nil || l.others == 0 || len(l.head) > 0 || ls.m.open.Err() != nil {
+	if l == nil || l.others == 0 || len(l.head) > 0 || ls.nodes.open.Err() != nil {
 		return false
 	}
 	l.passes++
