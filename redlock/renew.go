@@ -42,7 +42,7 @@ func (l *Lock) look() {
 	}
 	defer l.m.leave()
 	switch asked := l.renewal.Load(); {
-	case !l.renewed: // it is not over, as a clock was set back
+	case !l.renewed: // its end is still to come
 		l.lookIn(l.next())
 	case asked != nil:
 		asked.timeOut(l.m.nodeTimeout(l.ttl)) // which decides it
