@@ -60,7 +60,7 @@ func (m *Manager) contend(ctx context.Context, o *lockOptions) (*Lock, *ballot, 
 	before, same := "", 0
 	for round := 1; ; round++ {
 		asked := time.Now()
-		lock, b, err := m.try(ctx, o)
+		lock, b, err := m.try(ctx, o, asked)
 		if err == nil {
 			return lock, b, nil
 		}
@@ -96,9 +96,9 @@ func (b *ballot) contest() (holders string, split bool) {
 // try asks the nodes once. Each try has a token of its own: with one for all,
 // the late release of a failed try would delete the key of the next. The votes of
 // a try that failed are returned too.
-func (m *Manager) try(ctx context.Context, o *lockOptions) (*Lock, *ballot, error) {
-	l, enough := newLock(m, o), judged
-	l.until = l.trustedFor(l.start, l.ttl)
+func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lock, *ballot, error) {
+	l, enough := newLock(m, o, start), judged
+	l.until = l.trustedFor(start, l.ttl)
 	r := setRequest(l.entry, l.ttl)
 	if o.tells || o.token != "" {
 		r = acquireRequest(l.entry, l.ttl, false)
@@ -111,7 +111,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions) (*Lock, *ballot, erro
 	t := b.wait(ctx, timeout, enough)
 	if t.verdict() != won && t.voted() && t.missing() > 0 {
 		// Those who are as fast as the others tell whether the votes are split.
-		b.await(ctx, min(max(time.Since(l.start), leastTrip), timeout), complete)
+		b.await(ctx, min(max(time.Since(start), leastTrip), timeout), complete)
 	}
 	var err error
 	if t.verdict() != won || !before(time.Now(), l.until) {
@@ -120,7 +120,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions) (*Lock, *ballot, erro
 	if err == nil && o.fence {
 		err = l.agreeOnFence(ctx, "lock", b)
 	}
-	if err == nil && l.noExpiry {
+	if err == nil && l.entry.noExpiry {
 		// It was acquired with a TTL, so that a holder that dies half-way leaves nothing
 		// behind for good. A node that grants late loses it when the lock is next confirmed.
 		l.entry.expires.Store(0)

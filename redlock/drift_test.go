@@ -40,12 +40,13 @@ func TestALockWhoseTimerIsLateIsOverAllTheSame(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := newLock(m, &lockOptions{key: "a", ttl: time.Hour})
-		l.until = l.start.Add(time.Hour)
+		start := time.Now()
+		l := newLock(m, &lockOptions{key: "a", ttl: time.Hour}, start)
+		l.until = start.Add(time.Hour)
 		if err := l.hold(false); err != nil {
 			t.Fatal(err)
 		}
-		l.until = l.start
+		l.until = start
 		if err := ask(l); !errors.Is(err, ErrExpired) || l.lifetime().Err() == nil {
 			t.Errorf("%s: got %v, and Done is closed: %v", name, err, l.lifetime().Err() != nil)
 		}

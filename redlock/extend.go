@@ -57,7 +57,7 @@ func (l *Lock) extend(ctx context.Context, ttl, by time.Duration) error {
 	switch {
 	case err != nil:
 		return err
-	case l.noExpiry:
+	case l.entry.noExpiry:
 		return ErrNoExpiry
 	}
 	for { // one at a time: a shorter one must not be counted after a longer one

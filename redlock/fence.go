@@ -36,11 +36,11 @@ func (l *Lock) agreeOnFence(ctx context.Context, op string, b *ballot) error {
 		agreed.cast(i, &f)
 	}
 	timeout := l.m.nodeTimeout(l.ttl)
-	if !l.noExpiry {
+	if !l.entry.noExpiry {
 		timeout = min(timeout, time.Until(l.until))
 	}
 	t := agreed.wait(ctx, timeout, decided)
-	if t.verdict() != won || !l.noExpiry && !before(time.Now(), l.until) {
+	if t.verdict() != won || !l.entry.noExpiry && !before(time.Now(), l.until) {
 		return agreed.error(ctx, op, l.Resource(), ErrNoQuorum)
 	}
 	return nil

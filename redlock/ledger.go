@@ -20,8 +20,9 @@ type entry struct {
 	claims []claim  // by node
 	few    [5]claim // they are here where that is enough
 
-	fenced  bool
-	guarded bool // only a node that was admitted may grant it
+	noExpiry bool
+	fenced   bool
+	guarded  bool // only a node that was admitted may grant it
 }
 
 // lasts notes for how long a node is asked to keep the key. One call at a time does so.

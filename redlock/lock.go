@@ -19,22 +19,20 @@ type Lock struct {
 	entry   *entry
 	ttl     time.Duration
 	carry   any
-	start   time.Time     // of the winning attempt
+	start   time.Duration // of the winning attempt, by the clock of the schedule
 	maxHold time.Duration // from start on
-
-	due   time.Duration // when the manager's schedule looks at it; guarded by the schedule, as is place
-	place int
 
 	renewal atomic.Pointer[ballot] // the votes on one that is not decided; nil: there is none
 
-	// These are set before anybody else knows the lock.
-	noExpiry bool
-	renewed  bool // by the manager
+	due   time.Duration // when the manager's schedule looks at it; guarded by the schedule, as is place
+	place int32
 
+	// In this order the fields take 144 bytes, a size class of the heap.
+	renewed   bool // by the manager; set before anybody else knows the lock
+	unlocked  bool // a majority has confirmed it; belongs to the Unlock that is running
+	extending bool // by an Extend, ExtendBy or renewal; guarded by mu, as is all below
+	unlocking bool // by an Unlock
 	mu        sync.Mutex
-	extending bool          // by an Extend, ExtendBy or renewal; guarded by mu, as is all below
-	unlocking bool          // by an Unlock
-	unlocked  bool          // a majority has confirmed it; belongs to the Unlock that is running
 	turned    chan struct{} // closed when one of these has ended; nil: nobody waits for that
 	cause     error         // why the lock is over; nil: it is not
 	until     time.Time
@@ -73,18 +71,19 @@ func (l *Lock) done(doing *bool) {
 	}
 }
 
-// newLock makes a lock that nobody holds yet, before anything is sent.
-func newLock(m *Manager, o *lockOptions) *Lock {
+// newLock makes a lock that nobody holds yet. start is read before anything is sent.
+func newLock(m *Manager, o *lockOptions, start time.Time) *Lock {
 	l := &Lock{
-		m: m, ttl: o.ttl, noExpiry: o.noExpiry, carry: o.carry,
-		start: time.Now(), maxHold: cmp.Or(o.maxHold, 2*maxTTL),
+		m: m, ttl: o.ttl, carry: o.carry,
+		start: start.Sub(m.schedule.begun), maxHold: cmp.Or(o.maxHold, 2*maxTTL),
 	}
 	l.entry = &entry{
-		key: o.key, token: newToken(o.token, &m.cfg.Owner), fenced: o.fence, guarded: m.cfg.RestartGuard > 0,
+		key: o.key, token: newToken(o.token, &m.cfg.Owner),
+		noExpiry: o.noExpiry, fenced: o.fence, guarded: m.cfg.RestartGuard > 0,
 	}
 	l.entry.claims = forEach(m.all, l.entry.few[:])
 	l.entry.lasts(l.ttl)
-	l.entry.expires.Store(l.start.Add(l.ttl + afterlife).Unix())
+	l.entry.expires.Store(start.Add(l.ttl + afterlife).Unix())
 	return l
 }
 
@@ -92,11 +91,14 @@ func newLock(m *Manager, o *lockOptions) *Lock {
 // it for ttl from start on.
 func (l *Lock) trustedFor(start time.Time, ttl time.Duration) time.Time {
 	valid := validity(ttl, l.m.cfg.DriftFactor, l.m.cfg.Margin)
-	return start.Add(min(valid, l.maxHold-start.Sub(l.start)))
+	return start.Add(min(valid, l.maxHold-l.age(start)))
 }
 
+// age is the time from the start of the lock to t.
+func (l *Lock) age(t time.Time) time.Duration { return t.Sub(l.m.schedule.begun) - l.start }
+
 // atLimit reports whether no Extend moves the end of the lock any more.
-func (l *Lock) atLimit() bool { return l.Until().Sub(l.start) >= l.maxHold }
+func (l *Lock) atLimit() bool { return l.age(l.Until()) >= l.maxHold }
 
 // Resource is the name that the lock was taken under.
 func (l *Lock) Resource() string { return strings.TrimPrefix(l.entry.key, l.m.cfg.KeyPrefix) }
@@ -107,7 +109,7 @@ func (l *Lock) Token() string { return l.entry.token.text() }
 // TTL is how long the nodes keep the lock after it was taken or extended; 0 if
 // it does not expire. An Extend with another TTL does not change it.
 func (l *Lock) TTL() time.Duration {
-	if l.noExpiry {
+	if l.entry.noExpiry {
 		return 0
 	}
 	return l.ttl
@@ -117,7 +119,7 @@ func (l *Lock) TTL() time.Duration {
 // or of the last Extend, plus the TTL, less drift and [Config.Margin]. Zero if it does
 // not expire.
 func (l *Lock) Until() time.Time {
-	if l.noExpiry {
+	if l.entry.noExpiry {
 		return time.Time{}
 	}
 	l.mu.Lock()
@@ -168,7 +170,7 @@ func (l *Lock) check() (left time.Duration, cause error) {
 	switch {
 	case cause != nil:
 		return 0, cause
-	case l.noExpiry:
+	case l.entry.noExpiry:
 		return math.MaxInt64, nil
 	}
 	if left = remaining(time.Now(), until); left > 0 {
@@ -198,7 +200,7 @@ func (l *Lock) Carry() any { return l.carry }
 // where no call has brought it about.
 func (l *Lock) event(ctx context.Context, begun time.Time, err error) LockEvent {
 	e := LockEvent{
-		Context: ctx, Resource: l.Resource(), Carry: l.carry, Fence: l.Fence(), Held: time.Since(l.start), Err: err,
+		Context: ctx, Resource: l.Resource(), Carry: l.carry, Fence: l.Fence(), Held: l.age(time.Now()), Err: err,
 	}
 	if !begun.IsZero() {
 		e.Duration = since(begun)

@@ -84,7 +84,7 @@ func (l *Lock) end(cause error) bool {
 		return false
 	}
 	l.cause = cause
-	if l.entry.expires.Store(time.Now().Add(time.Duration(l.entry.longest.Load()) + afterlife).Unix()); l.noExpiry {
+	if l.entry.expires.Store(time.Now().Add(time.Duration(l.entry.longest.Load()) + afterlife).Unix()); l.entry.noExpiry {
 		l.entry.expires.Store(0)
 	}
 	if l.life != nil {

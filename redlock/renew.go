@@ -14,7 +14,7 @@ const confirmEvery = time.Minute
 // hold starts the life of a lock that was won. An older one of the same key cannot
 // have a majority any more: it is over before the new one is returned.
 func (l *Lock) hold(renew bool) error {
-	l.renewed = renew || l.noExpiry // which is confirmed
+	l.renewed = renew || l.entry.noExpiry // which is confirmed
 	m := l.m
 	m.mu.Lock()
 	older, open := m.held[l.entry.key], m.held != nil
@@ -57,7 +57,7 @@ func (l *Lock) look() {
 // waits for the votes: whoever casts the one that decides goes on.
 func (l *Lock) renew() {
 	start, r := time.Now(), extendRequest(l.entry, l.ttl)
-	if l.noExpiry {
+	if l.entry.noExpiry {
 		r = extendRequest(l.entry, noExpiry) // which a node that got its key back, with a TTL, may need
 	}
 	r.Unhurried = true
@@ -91,7 +91,7 @@ func (l *Lock) next() time.Duration {
 	}
 	interval := l.m.renewInterval(l.ttl)
 	next := interval - jitter(interval/10)
-	if !l.noExpiry && !l.atLimit() { // else no renewal moves its end
+	if !l.entry.noExpiry && !l.atLimit() { // else no renewal moves its end
 		next += l.Remaining() - validity(l.ttl, l.m.cfg.DriftFactor, l.m.cfg.Margin)
 	}
 	return min(next, confirmEvery-jitter(min(interval, confirmEvery)/5))
@@ -145,7 +145,7 @@ func (l *Lock) extended(ctx context.Context, op string, b *ballot, start time.Ti
 // confirmed in its turn.
 func (l *Lock) heal(n *node) {
 	ttl := l.ttl
-	if !l.noExpiry {
+	if !l.entry.noExpiry {
 		ttl = ttlFor(l.Remaining(), l.m.cfg.DriftFactor, l.m.cfg.Margin)
 	}
 	if l.Err() == nil {

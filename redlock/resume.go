@@ -38,17 +38,18 @@ func (m *Manager) resume(ctx context.Context, o *lockOptions) (*Lock, error) {
 		return nil, err
 	}
 	defer done()
-	l := newLock(m, o)
+	start := time.Now()
+	l := newLock(m, o, start)
 	b, left := m.keepers(m.look(ctx, o.key, o.token).found(), o.token)
-	l.noExpiry, l.until = left < 0, l.trustedFor(l.start, left)
+	l.entry.noExpiry, l.until = left < 0, l.trustedFor(start, left)
 	switch v := b.sum().verdict(); {
 	case v == beaten:
 		return nil, b.error(ctx, "resume", l.Resource(), ErrNotHeld)
 	case v != won:
 		return nil, b.error(ctx, "resume", l.Resource(), ErrNoQuorum)
-	case l.noExpiry && o.maxHold > 0:
+	case l.entry.noExpiry && o.maxHold > 0:
 		return nil, configErrorf("WithMaxHold", "expected a lock that expires, but this one does not")
-	case !l.noExpiry && !before(time.Now(), l.until):
+	case !l.entry.noExpiry && !before(time.Now(), l.until):
 		return nil, b.error(ctx, "resume", l.Resource(), ErrExpired)
 	}
 	if err := l.agreeOnFence(ctx, "resume", b); err != nil {

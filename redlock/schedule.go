@@ -35,7 +35,7 @@ func (s *schedule) set(l *Lock, d time.Duration) {
 	if l.due = now + d; !s.locks.has(l) {
 		s.locks.Push(l)
 	}
-	heap.Fix(&s.locks, l.place)
+	heap.Fix(&s.locks, int(l.place))
 	switch {
 	case s.timer == nil:
 		s.rings, s.timer = l.due, time.AfterFunc(d, s.run)
@@ -50,7 +50,7 @@ func (s *schedule) drop(l *Lock) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.locks.has(l) {
-		heap.Remove(&s.locks, l.place)
+		heap.Remove(&s.locks, int(l.place))
 	}
 }
 
@@ -84,17 +84,17 @@ func (s *schedule) run() {
 // byDue is a heap for package heap: the lock that is due first is the first.
 type byDue []*Lock
 
-func (q byDue) has(l *Lock) bool   { return l.place < len(q) && q[l.place] == l }
+func (q byDue) has(l *Lock) bool   { return int(l.place) < len(q) && q[l.place] == l }
 func (q byDue) Len() int           { return len(q) }
 func (q byDue) Less(i, j int) bool { return q[i].due < q[j].due }
 
 func (q byDue) Swap(i, j int) {
 	q[i], q[j] = q[j], q[i]
-	q[i].place, q[j].place = i, j
+	q[i].place, q[j].place = q[j].place, q[i].place
 }
 
 func (q *byDue) Push(l any) {
-	l.(*Lock).place = len(*q)
+	l.(*Lock).place = int32(len(*q)) //nolint:gosec // so many locks would take 800 GB
 	*q = append(*q, l.(*Lock))
 }
 
