@@ -236,7 +236,9 @@ func (m *Manager) keepAsking(ctx context.Context, o *lockOptions, l *line) (*Loc
 		if l.listen(b) && !told {
 			continue // no message will wake us, and only the next question says for how long it is taken
 		}
-		pause(min(most, b.freeIn()), freed, ctx.Done(), m.open.Done())
+		if !pause(min(most, b.freeIn()), freed, ctx.Done(), m.open.Done()) && tries == 2 && !o.alone {
+			o.tells = m.needsScript(o) // after the first release a plain SET has it 5% sooner
+		}
 	}
 	if last != nil {
 		last.ended = ctx.Err()

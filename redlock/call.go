@@ -45,7 +45,7 @@ func (m *Manager) lockOptions(resource string, opts []LockOption) (*lockOptions,
 	o.want(!o.noExpiry || !o.renew, "auto_renew", "expected WithAutoRenew or WithNoExpiry, got both")
 	o.want(!o.noExpiry || m.cfg.RestartGuard == 0, "WithNoExpiry", "expected no restart_guard beside it, but it is set: "+
 		"a node that has forgotten the lock could never be admitted")
-	o.tells = o.fence || m.cfg.RestartGuard > 0
+	o.tells = m.needsScript(o)
 	o.attempts = cmp.Or(o.attempts, m.cfg.Attempts)
 	o.alone = o.attempts > 0 || o.backoff != nil
 	o.ttl, err = m.cfg.usableTTL(cmp.Or(o.ttl, m.cfg.TTL))
@@ -55,6 +55,9 @@ func (m *Manager) lockOptions(resource string, opts []LockOption) (*lockOptions,
 	}
 	return o, err
 }
+
+// needsScript reports whether the acquire has more to do than a plain SET can.
+func (m *Manager) needsScript(o *lockOptions) bool { return o.fence || m.cfg.RestartGuard > 0 }
 
 // key is what Redis stores for resource.
 func (m *Manager) key(resource string) (string, error) {
