@@ -217,7 +217,7 @@ func (m *Manager) keepAsking(ctx context.Context, o *lockOptions, l *line) (*Loc
 		if b != nil && ctx.Err() != nil && !decided(b.sum()) {
 			break // it was cut short, and says nothing
 		}
-		if err == nil || errors.Is(err, ErrAlreadyHeld) || !errors.As(err, &last) {
+		if last, _ = errors.AsType[*QuorumError](err); last == nil || errors.Is(err, ErrAlreadyHeld) {
 			return lock, err
 		}
 		if barren++; b.sum().voted() {

@@ -125,6 +125,7 @@ func (b *ballot) await(ctx context.Context, d time.Duration, enough func(tally) 
 			b.sleepers.Put(s) // one that was not woken may be yet, and is no good for another wait
 			return true
 		case <-ctx.Done():
+			s.stop()
 			return false
 		case <-s.alarm.Done():
 		}

@@ -1,0 +1,112 @@
+package redlock_test
+
+import (
+	"bufio"
+	"context"
+	"math"
+	"net"
+	"runtime"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// onYesNodes makes a manager on nodes that grant everything. Unlike those of a rig they
+// allocate nothing, so that what the process allocates is the library's.
+func onYesNodes(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlock.Manager {
+	t.Helper()
+	cfg := redlock.Config{TTL: time.Hour, NodeTimeout: 10 * time.Second}
+	for i := range n {
+		ours, theirs := pair()
+		go sayYes(theirs)
+		dial := func(context.Context, string, string) (net.Conn, error) { return ours, nil }
+		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), Dialer: dial})
+	}
+	m, err := redlock.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { m.Close(context.Background()) })
+	if err := m.Ping(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+func sayYes(conn net.Conn) {
+	defer conn.Close()
+	ok, unknown := []byte("+OK\r\n"), []byte("-ERR unknown command\r\n")
+	replies := map[string][]byte{
+		"hello": unknown, "HELLO": unknown, "client": ok, "ping": ok, "INFO": ok, "SCRIPT": ok,
+		"PING": []byte("+PONG\r\n"), "SET": ok, "EVALSHA": []byte(":1\r\n"),
+	}
+	for lines := bufio.NewScanner(bufio.NewReaderSize(conn, 64<<10)); lines.Scan(); {
+		if reply := replies[string(lines.Bytes())]; reply != nil {
+			conn.Write(reply)
+		}
+	}
+}
+
+func TestALockAndItsReleaseTakeAtMostSixteenAllocations(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0") // the deadlines of a net.Pipe allocate
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	m := onYesNodes(t, 5, func() (ours, theirs net.Conn) {
+		if ours, err = net.Dial("tcp", listener.Addr().String()); err == nil {
+			theirs, err = listener.Accept()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return ours, theirs
+	})
+	type call = func(context.Context, string, ...redlock.LockOption) (*redlock.Lock, error)
+	for name, take := range map[string]call{"TryLock": m.TryLock, "Lock": m.Lock} {
+		least := math.Inf(1) // with the race detector a sync.Pool drops things at random
+		for range 40 {
+			least = min(least, testing.AllocsPerRun(1, func() {
+				lock, err := take(t.Context(), "a")
+				if err == nil {
+					err = lock.Unlock(t.Context())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}))
+		}
+		if least > 16 {
+			t.Errorf("%s and Unlock take %v", name, least)
+		}
+	}
+}
+
+func TestARenewedLockTakesAtMost400Bytes(t *testing.T) {
+	const locks = 1500
+	synctest.Test(t, func(t *testing.T) {
+		m := onYesNodes(t, 1, net.Pipe)
+		before := heapInUse()
+		for i := range locks {
+			if _, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew()); err != nil {
+				t.Fatal(err)
+			}
+			passFor(10 * time.Millisecond) // timers that ring at once start goroutines, whose memory stays
+		}
+		passTime(time.Minute) // each is renewed
+		if size := (heapInUse() - before) / locks; size > 400 {
+			t.Errorf("it takes %d", size)
+		}
+	})
+}
+
+func heapInUse() int {
+	runtime.GC()
+	runtime.GC() // pools are emptied in two steps
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
+}
