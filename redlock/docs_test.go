@@ -95,14 +95,11 @@ func exampleBodies(t *testing.T, files string) (bodies []string) {
 	return bodies
 }
 
-func TestTheFigureOfTheREADMEIsThatOfTheBenchmarks(t *testing.T) {
+func TestTheREADMEShowsTheFirstLinesOfTheBenchmarks(t *testing.T) {
 	t.Parallel()
-	figures := pages.Rows(t, "..", "", "redlock", "redsync")[0]
-	for i, name := range []string{"redlock", "redsync", "rueidislock"} {
-		row := fmt.Sprintf("\n| 64 | %s | %s |", name, figures[i+1])
-		if !strings.Contains(fileText(t, "../docs/benchmarks.md"), row) {
-			t.Errorf("docs/benchmarks.md has no row %q", row)
-		}
+	first := strings.Split(fileText(t, "../docs/benchmarks.md"), "\n\n")[1]
+	if !strings.Contains(fileText(t, "../README.md"), first) {
+		t.Errorf("it lacks\n%s", first)
 	}
 }
 

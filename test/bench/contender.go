@@ -5,10 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/go-redsync/redsync/v4"
-	redsyncredis "github.com/go-redsync/redsync/v4/redis"
-	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
-	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 	"github.com/redis/rueidis/rueidislock"
 
@@ -21,9 +17,10 @@ type Take func(ctx context.Context, resource string) (release func(context.Conte
 // Contenders are the ways of waiting for a resource that others hold, by name.
 // Each is opened once in a process, with the addresses of the servers.
 var Contenders = map[string]func(addrs []string) (Take, error){
-	"redlock":     openRedlock,
-	"redsync":     openRedsync,
-	"rueidislock": openRueidislock,
+	"redlock":               openRedlock,
+	"redlock on one server": func(addrs []string) (Take, error) { return openRedlock(addrs[:1]) },
+	"bare":                  openBare,
+	"rueidislock":           openRueidislock,
 }
 
 func openRedlock(addrs []string) (Take, error) {
@@ -38,23 +35,6 @@ func openRedlock(addrs []string) (Take, error) {
 		}
 		return lock.Unlock, nil
 	}, m.Ping(context.Background())
-}
-
-// openRedsync opens redsync with more tries than it has by default: with its 32
-// it gives up.
-func openRedsync(addrs []string) (Take, error) {
-	var pools []redsyncredis.Pool
-	for _, addr := range addrs {
-		pools = append(pools, goredis.NewPool(redis.NewClient(&redis.Options{Addr: addr})))
-	}
-	r := redsync.New(pools...)
-	return func(ctx context.Context, resource string) (func(context.Context) error, error) {
-		mutex := r.NewMutex(resource, redsync.WithExpiry(TTL), redsync.WithTries(1000))
-		if err := mutex.LockContext(ctx); err != nil {
-			return nil, err
-		}
-		return func(ctx context.Context) error { return unlockRedsync(ctx, mutex) }, nil
-	}, nil
 }
 
 var errNotHeld = errors.New("it was lost before it was given back")

@@ -25,26 +25,10 @@ type Contestant struct {
 type Pair func(ctx context.Context) error
 
 // Redlock is this library.
-func (q *Quorum) Redlock(opts ...redlock.LockOption) Contestant { return locks(q.Manager, opts) }
-
-// Of is this library with other settings.
-func Of(tb testing.TB, cfg redlock.Config) Contestant {
-	tb.Helper()
-	m, err := redlock.New(cfg)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	tb.Cleanup(func() { _ = m.Close(context.Background()) })
-	if err := m.Ping(tb.Context()); err != nil {
-		tb.Fatal(err)
-	}
-	return locks(m, nil)
-}
-
-func locks(m *redlock.Manager, opts []redlock.LockOption) Contestant {
+func (q *Quorum) Redlock(opts ...redlock.LockOption) Contestant {
 	return Contestant{"redlock", func(resource string) Pair {
 		return func(ctx context.Context) error {
-			lock, err := m.TryLock(ctx, resource, opts...)
+			lock, err := q.Manager.TryLock(ctx, resource, opts...)
 			if err != nil {
 				return err
 			}

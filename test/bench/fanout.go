@@ -17,13 +17,7 @@ const releaseScript = `if redis.call('GET', KEYS[1]) == ARGV[1] then return redi
 // validity: the least that a lock on a majority can cost with go-redis.
 func (q *Quorum) FanOut(tb testing.TB) Contestant {
 	tb.Helper()
-	var digest string
-	for _, client := range q.Clients {
-		var err error
-		if digest, err = client.ScriptLoad(tb.Context(), releaseScript).Result(); err != nil {
-			tb.Fatal(err)
-		}
-	}
+	digest := q.load(tb, releaseScript)
 	return Contestant{"fan-out", func(resource string) Pair {
 		return func(ctx context.Context) error {
 			var random [16]byte

@@ -10,6 +10,7 @@ package bench
 
 import (
 	"context"
+	"crypto/tls"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/proxy"
 	"github.com/redlock-go/redlock/test/servers"
 )
 
@@ -36,23 +38,41 @@ type Quorum struct {
 	Clients []*redis.Client // of the other contestants
 }
 
+// Network is how the servers are reached. The zero value is plain and direct.
+type Network struct {
+	TLS   bool
+	Delay time.Duration // on the way to the first server
+}
+
+// Start starts a quorum that is reached directly.
+func Start(tb testing.TB, callers int) *Quorum { return Network{}.Start(tb, callers) }
+
 // Start starts the servers and opens every connection that callers will use. A
 // machine without a server fails the benchmark: a comparison that did not happen
 // must not look like one that was won.
-func Start(tb testing.TB, callers int) *Quorum {
+func (n Network) Start(tb testing.TB, callers int) *Quorum {
 	tb.Helper()
 	if missing := servers.Installed.Missing(); missing != "" {
 		tb.Fatal(missing)
 	}
-	q := &Quorum{}
-	var uris []string
-	for range Nodes {
-		s := servers.Start(tb, servers.Installed, servers.Options{})
-		q.Servers = append(q.Servers, s)
-		q.Clients = append(q.Clients, open(tb, s.Addr, callers))
-		uris = append(uris, s.URI())
+	var options servers.Options
+	var secure *tls.Config
+	if n.TLS {
+		ca := servers.NewCA(tb)
+		options.TLS, secure = &servers.TLS{CA: ca, Cert: ca.Server(tb)}, ca.Config(tb)
 	}
-	m, err := redlock.Open(uris...)
+	q := &Quorum{Servers: servers.StartN(tb, servers.Installed, Nodes, options)}
+	var cfg redlock.Config
+	for i, s := range q.Servers {
+		node := redlock.Node{Host: "127.0.0.1", Port: s.Port, TLSConfig: secure}
+		if i == 0 && n.Delay > 0 {
+			far := proxy.Start(tb, s.Addr)
+			node.Port = far.Port
+			defer far.Delay(proxy.ToServer, n.Delay) // once all are connected
+		}
+		cfg.Nodes, q.Clients = append(cfg.Nodes, node), append(q.Clients, open(tb, node, callers))
+	}
+	m, err := redlock.New(cfg)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -70,12 +90,13 @@ func Start(tb testing.TB, callers int) *Quorum {
 
 // open makes a client whose pool is full. It has two connections a caller: where
 // a call returns at the majority, its stragglers keep theirs for a while longer.
-func open(tb testing.TB, addr string, callers int) *redis.Client {
+func open(tb testing.TB, node redlock.Node, callers int) *redis.Client {
 	tb.Helper()
 	size := 2 * callers
 	client := redis.NewClient(&redis.Options{
-		Addr:     addr,
-		PoolSize: size,
+		Addr:      node.String(),
+		TLSConfig: node.TLSConfig,
+		PoolSize:  size,
 		// Thousands of connections with 64 KiB each would be a test of the garbage
 		// collector.
 		ReadBufferSize:           4 << 10,
@@ -85,6 +106,7 @@ func open(tb testing.TB, addr string, callers int) *redis.Client {
 	tb.Cleanup(func() { _ = client.Close() })
 	conns := make([]*redis.Conn, size)
 	var group errgroup.Group
+	group.SetLimit(64) // more handshakes at once would time out
 	for i := range conns {
 		conns[i] = client.Conn()
 		group.Go(func() error { return conns[i].Ping(tb.Context()).Err() })

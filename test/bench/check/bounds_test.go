@@ -17,10 +17,9 @@ import (
 // round starts with another one, and the medians of the rounds are compared. A
 // machine that is busy for a second disturbs one round, not the median.
 const (
-	maxLatency    = 1.0 // times the fan-out's, one caller
-	minThroughput = 6.0 // times that of redsync's better mode, 64 callers
-	maxMallocs    = 16  // a pair
-	maxFault      = 1.5 // times the same operation with all five servers
+	maxLatency = 0.85 // times the fan-out's, one caller
+	maxMallocs = 16   // a pair
+	maxFault   = 1.5  // times the same operation with all five servers
 
 	maxFenced       = 1.15  // times the latency without a fence
 	maxSecondRounds = 0.015 // of the locks that nobody else wants
@@ -30,7 +29,8 @@ const (
 // -benchtime says.
 func BenchmarkBounds(b *testing.B) {
 	b.Run("one-caller", oneCaller)
-	b.Run("64-callers", manyCallers)
+	b.Run("64-callers", throughput{callers: 64, redsync: 10, rueidislock: 3, ceiling: 0.6}.check)
+	b.Run("1024-callers", throughput{callers: 1024, redsync: 14, rueidislock: 4, ceiling: 0.6}.check)
 	b.Run("fence", fence)
 	b.Run("faults", faults)
 	b.Run("hand-off", handOff)
@@ -40,28 +40,32 @@ func BenchmarkBounds(b *testing.B) {
 	b.Run("renewals", renewals)
 }
 
+// alone is for one caller. Many short turns even out a machine whose speed changes.
+var alone = bench.Rounds{Callers: 1, N: 25, Turn: 100 * time.Millisecond}
+
 func oneCaller(b *testing.B) {
 	q := bench.Start(b, 1)
-	turns := alternate(b, []bench.Contestant{q.Redlock(), q.FanOut(b)}, 1, 7, 500*time.Millisecond)
-	ours, theirs := turns[0], turns[1]
-	for _, all := range [][]bench.Turn{ours, theirs} {
-		show("one caller, lock+unlock", "%-18s median %v (%d failed)", all[0].Name, round(latency(all)), failed(all))
-	}
-	atMost(b, "redlock / fan-out", float64(latency(ours))/float64(latency(theirs)), maxLatency)
-	atMost(b, "allocations", mallocs(ours), maxMallocs)
+	turns := alone.Alternate(b, q.Redlock(), q.FanOut(b))
+	ours, theirs := turns[0].Latency(0.5), turns[1].Latency(0.5)
+	show("one caller, lock+unlock", "redlock %v (%d failed), fan-out %v", round(ours), turns[0].Failed(), round(theirs))
+	atMost(b, "redlock / fan-out", float64(ours)/float64(theirs), maxLatency)
+	atMost(b, "allocations", turns[0].Mallocs(), maxMallocs)
 }
 
-func manyCallers(b *testing.B) {
-	const callers = 64
-	q := bench.Start(b, callers)
-	contestants := []bench.Contestant{q.Redlock(), q.Redsync(), q.RedsyncFailFast()}
-	turns := alternate(b, contestants, callers, 5, 700*time.Millisecond)
-	for _, all := range turns {
-		show("64 callers, lock+unlock", "%-18s %.0f a second (%d failed)", all[0].Name, throughput(all), failed(all))
-	}
-	ours, better := turns[0], max(throughput(turns[1]), throughput(turns[2]))
-	atLeast(b, "redlock / redsync's better mode", throughput(ours)/better, minThroughput)
-	atMost(b, "allocations", mallocs(ours), maxMallocs)
+// throughput is how many times as fast as each of the others so many callers must be.
+type throughput struct {
+	callers                       int
+	redsync, rueidislock, ceiling float64
+}
+
+func (least throughput) check(b *testing.B) {
+	c := bench.Rounds{Callers: least.callers, N: 3, Turn: 600 * time.Millisecond}.Compare(b)
+	ours := c.Redlock.PerSecond()
+	show(fmt.Sprint(least.callers, " callers, lock+unlock"), "%.0f a second (%d failed)", ours, c.Redlock.Failed())
+	atLeast(b, "redlock / redsync's better mode", ours/c.Redsync.PerSecond(), least.redsync)
+	atLeast(b, "redlock / rueidislock", ours/c.Rueidislock.PerSecond(), least.rueidislock)
+	atLeast(b, "redlock / ceiling", ours/c.Ceiling, least.ceiling)
+	atMost(b, "allocations", c.Redlock.Mallocs(), maxMallocs)
 }
 
 // fence compares locks with and without one. A node is sent two scripts for each pair,
@@ -69,45 +73,12 @@ func manyCallers(b *testing.B) {
 func fence(b *testing.B) {
 	q := bench.Start(b, 1)
 	before := bench.Calls(b, q.Servers[0], "evalsha")
-	alone := alternate(b, []bench.Contestant{q.Redlock(redlock.WithFence())}, 1, 1, 2*time.Second)[0]
-	pairs := float64(len(alone[0].Latencies)) * 1.1 // and those that warmed up
+	pairs := float64(len(q.Redlock(redlock.WithFence()).For(b, 1, 2*time.Second).Latencies))
 	atMost(b, "second rounds", max(0, float64(bench.Calls(b, q.Servers[0], "evalsha")-before)/pairs-2), maxSecondRounds)
-	turns := alternate(b, []bench.Contestant{q.Redlock(redlock.WithFence()), q.Redlock()}, 1, 9, 500*time.Millisecond)
-	fenced, plain := latency(turns[0]), latency(turns[1])
+	turns := alone.Alternate(b, q.Redlock(redlock.WithFence()), q.Redlock())
+	fenced, plain := turns[0].Latency(0.5), turns[1].Latency(0.5)
 	show("one caller, lock+unlock", "with a fence %v, without %v", round(fenced), round(plain))
 	atMost(b, "with a fence / without", float64(fenced)/float64(plain), maxFenced)
-}
-
-// alternate gives each contestant its turn in each round. It returns the turns by
-// contestant.
-func alternate(b *testing.B, all []bench.Contestant, callers, rounds int, d time.Duration) [][]bench.Turn {
-	b.Helper()
-	for _, c := range all {
-		c.For(b, callers, 200*time.Millisecond) // warm
-	}
-	turns := make([][]bench.Turn, len(all))
-	for round := range rounds {
-		for i := range all {
-			next := (round + i) % len(all)
-			turns[next] = append(turns[next], all[next].For(b, callers, d))
-		}
-	}
-	return turns
-}
-
-// What is compared: the medians of the turns.
-
-func latency(turns []bench.Turn) time.Duration { return bench.MedianOf(turns, bench.Turn.Median) }
-
-func throughput(turns []bench.Turn) float64 { return bench.MedianOf(turns, bench.Turn.PerSecond) }
-
-func mallocs(turns []bench.Turn) float64 { return bench.MedianOf(turns, bench.Turn.MallocsPerPair) }
-
-func failed(turns []bench.Turn) (n int) {
-	for _, turn := range turns {
-		n += turn.Failed
-	}
-	return n
 }
 
 // faults compares this library's operations with four servers and with five.

@@ -19,8 +19,8 @@ import (
 const (
 	maxCommands   = 1.0  // times those for a hand-off to one waiter
 	maxWaiter     = 1024 // bytes, beside its goroutine
-	maxRenewed    = 100  // MB, with 100,000 locks
-	maxUneven     = 2.0  // renewals in one second, times the mean
+	maxRenewed    = 400  // bytes, each of 100,000 locks
+	maxUneven     = 1.3  // renewals in one second, times the mean
 	renewedLocks  = 100_000
 	renewedTTL    = 30 * time.Second
 	renewedFor    = 40 * time.Second
@@ -137,7 +137,7 @@ func renewals(b *testing.B) {
 	show("100,000 renewed locks", "heap %d MB (%d before), at most %d goroutines (%d before)",
 		largest/1e6, before/1e6, most, goroutines)
 	show("", "%.0f renewals a second, %d at most", mean, slices.Max(perSecond))
-	atMost(b, "heap in MB", float64(largest)/1e6, maxRenewed)
+	atMost(b, "bytes a lock", float64(largest-before)/renewedLocks, maxRenewed)
 	atMost(b, "goroutines for 100,000 locks", float64(most-goroutines), 5)
 	atMost(b, "locks lost", float64(lost), 0)
 	atMost(b, "the busiest second / the mean", float64(slices.Max(perSecond))/mean, maxUneven)

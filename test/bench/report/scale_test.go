@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,41 +19,58 @@ const (
 	renewedTTL = 3 * time.Minute
 
 	// heldFor is how long the locks are watched, once each has been renewed.
-	heldFor = 10 * time.Second
+	heldFor = time.Minute
 )
 
 // renewed has one process keep many locks.
-func renewed(b *testing.B, page *strings.Builder) {
-	b.Helper()
-	fmt.Fprint(page, "## Renewed locks\n\n"+
-		"One process keeps them, with a TTL of three minutes, which renews each about once a minute.\n\n"+
-		"| locks | lost | renewals a second | busiest / mean | CPU of the process | heap a lock | CPU of the servers |\n"+
-		"| --- | --- | --- | --- | --- | --- | --- |\n")
+func renewed(b *testing.B) (rows table) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
-		q := bench.Start(b, 1)
-		empty := bench.Heap()
-		locks := bench.TakeMany(b, n, func(resource string) (*redlock.Lock, error) {
-			return take(b.Context(), q.Manager, resource)
+		b.Run(fmt.Sprint("renewed-", n), func(b *testing.B) {
+			q := bench.Start(b, 1)
+			heap, memory := bench.Heap(), ofServers(b, q, "used_memory")
+			locks := bench.TakeMany(b, n, func(resource string) (*redlock.Lock, error) {
+				return take(b.Context(), q.Manager, resource)
+			})
+			time.Sleep(renewedTTL / 3) // the first renewals are spread over this time
+			ours, theirs := cpuTime(), ofServers(b, q, "used_cpu_user", "used_cpu_sys")
+			perSecond := renewalsPerSecond(b, q)
+			ours, theirs = cpuTime()-ours, ofServers(b, q, "used_cpu_user", "used_cpu_sys")-theirs
+			heap, memory = bench.Heap()-heap, ofServers(b, q, "used_memory")-memory
+			mean, percent := bench.Mean(perSecond), 100/heldFor.Seconds()
+			rows.add(n, "%d | %.0f | %.2f | %.0f%% | %d B | %.0f%% | %.0f B", bench.Lost(locks), mean,
+				float64(slices.Max(perSecond))/mean, ours.Seconds()*percent, heap/n, theirs*percent, memory/float64(n*bench.Nodes))
+			b.Log(rows[len(rows)-1])
 		})
-		time.Sleep(renewedTTL / 3) // the first renewals are spread over this time
-		before, begun := cpuTime(), time.Now()
-		theirs := ofServers(b, q)
-		perSecond, last := []int{}, bench.Calls(b, q.Servers[0], "evalsha")
-		for range int(heldFor.Seconds()) {
-			time.Sleep(time.Second) // it counts what happens in each second
-			now := bench.Calls(b, q.Servers[0], "evalsha")
-			perSecond = append(perSecond, now-last)
-			last = now
-		}
-		took := time.Since(begun).Seconds()
-		cpu, after := cpuTime()-before, ofServers(b, q)
-		size := bench.Heap() - empty
-		lost, mean := bench.Lost(locks), bench.Mean(perSecond)
-		fmt.Fprintf(page, "| %d | %d | %.0f | %.2f | %.0f%% | %d B | %.0f%% |\n", n, lost, mean,
-			float64(slices.Max(perSecond))/mean, 100*cpu.Seconds()/took, size/n, 100*(after-theirs)/took)
-		runtime.KeepAlive(locks)
 	}
-	fmt.Fprintln(page)
+	return rows
+}
+
+// renewalsPerSecond counts what a server is sent in each second of heldFor.
+func renewalsPerSecond(b *testing.B, q *bench.Quorum) (perSecond []int) {
+	last, ticks := bench.Calls(b, q.Servers[0], "evalsha"), time.Tick(time.Second)
+	for range int(heldFor.Seconds()) {
+		<-ticks
+		now := bench.Calls(b, q.Servers[0], "evalsha")
+		perSecond, last = append(perSecond, now-last), now
+	}
+	return perSecond
+}
+
+// ofServers is the sum of some fields of INFO, over all servers.
+func ofServers(b *testing.B, q *bench.Quorum, fields ...string) (sum float64) {
+	for _, client := range q.Clients {
+		text, err := client.Info(b.Context()).Result()
+		if err != nil {
+			b.Fatal(err)
+		}
+		for line := range strings.FieldsSeq(text) {
+			if name, value, _ := strings.Cut(line, ":"); slices.Contains(fields, name) {
+				n, _ := strconv.ParseFloat(value, 64)
+				sum += n
+			}
+		}
+	}
+	return sum
 }
 
 // take repeats a try that found no quorum: servers whose tables of keys grow, all at once,
