@@ -109,7 +109,7 @@ func (n *node) sendTextLocked(c *command) bool {
 		return false
 	}
 	full := *c.request
-	full.Text = true
+	full.Text, full.Background = true, true
 	c.request = &full
 	return n.link.SendLocked(c) == nil
 }
@@ -126,8 +126,9 @@ func (n *node) blame(err error) error {
 	return err
 }
 
-// send sends a command to this node alone.
+// send sends a command to this node alone, in the background.
 func (n *node) send(c *command) {
+	c.request.Background = true
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.sendLocked(c)
@@ -163,6 +164,7 @@ func (n *node) noteLocked(c *command) (known *finding) {
 		}
 		if n.takeOver(q.of); ours.phase != gone { // an earlier command may have left the key
 			c.request = acquireRequest(q.of, q.ttl, true)
+			c.request.Background = q.Background
 		}
 	case releases:
 		if ours.over = true; ours.phase == gone || ours.phase == awaited {
@@ -220,6 +222,7 @@ func (n *node) Tick(now time.Time) (unsure bool) {
 			owing = true
 			if repeat {
 				again := &command{node: n, request: releaseRequest(of, n.db), number: c.sent(releases)}
+				again.request.Background = true
 				if n.link.SendLocked(again) != nil {
 					c.phase, repeat = doubt, false
 				}

@@ -283,3 +283,20 @@ func TestCloseDoesNotWaitForATokenThatWasUsedTwiceWhereOldConnectionsStay(t *tes
 		r.must(r.Close(t.Context()))
 	})
 }
+
+func TestANodeThatComesBackGetsHundredsOfOwedReleasesAtOnce(t *testing.T) {
+	onBoth(t, 1, func(t *testing.T, r *rig) {
+		for i := range 300 {
+			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithTTL(time.Hour))
+		}
+		r.nodes[0].Kill()
+		for _, lock := range r.Held() {
+			_ = lock.Unlock(t.Context())
+		}
+		r.nodes[0].Start()
+		passTime(time.Second) // it is probed within that
+		if left := len(r.nodes[0].Keys()); left > 0 {
+			t.Errorf("%d keys are left", left)
+		}
+	})
+}

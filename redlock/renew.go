@@ -60,7 +60,7 @@ func (l *Lock) renew() {
 	if l.entry.noExpiry {
 		r = extendRequest(l.entry, noExpiry) // which a node that got its key back, with a TTL, may need
 	}
-	r.Unhurried = true
+	r.Background = true
 	b := l.m.ask(r)
 	l.renewal.Store(b)
 	l.lookIn(l.m.nodeTimeout(l.ttl))

@@ -17,7 +17,9 @@ type Request struct {
 	Text   bool // send the script itself: the server does not know its digest
 	Writes bool // with [Config.Replicas]: ask whether they have it, too
 
-	Unhurried bool // its sender must not be held up by the socket
+	// Background leaves the write to the writer's goroutine. A reader or a timer must set
+	// it: a full socket would hold up what they do for others.
+	Background bool
 
 	elements int
 	body     []byte

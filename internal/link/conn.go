@@ -63,7 +63,7 @@ type outbox struct {
 func (c *conn) sendLocked(r *Request) {
 	switch {
 	case len(c.out) > 0: // whoever is about to write that takes r along
-	case len(c.link.queue) == 1 && !c.many && !r.Unhurried && offer(c.turn):
+	case len(c.link.queue) == 1 && !c.many && !r.Background && offer(c.turn):
 		c.link.mu.AfterUnlock(c.flushNow)
 	default:
 		offer(c.wake)
