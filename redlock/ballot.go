@@ -163,11 +163,11 @@ func (b *ballot) sum() tally {
 // onEach calls f for each vote that is in, and for each that is to come.
 func (b *ballot) onEach(f func(node int, v vote)) {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.each = f
-	b.mu.Unlock()
-	for i, c := range b.found() {
-		if c.vote != pending {
-			f(i, c.vote)
+	for i, c := range b.seats {
+		if found := c.found; found != nil {
+			b.mu.AfterUnlock(func() { f(i, found.vote) })
 		}
 	}
 }
@@ -178,10 +178,13 @@ var cutShort = &finding{err: errors.New("had not answered when the call ended")}
 func (b *ballot) found() []finding {
 	found := make([]finding, len(b.seats))
 	b.mu.Lock()
-	defer b.mu.Unlock()
 	for i, c := range b.seats {
-		if found[i] = *cmp.Or(c.found, cutShort); found[i].vote == failed {
-			found[i].err = c.node.blame(c.found.err)
+		found[i] = *cmp.Or(c.found, cutShort)
+	}
+	b.mu.Unlock()
+	for i, f := range found {
+		if f.vote == failed {
+			found[i].err = b.all[i].blame(f.err)
 		}
 	}
 	return found

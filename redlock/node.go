@@ -52,7 +52,7 @@ func (c *command) Done(r *link.Result) (fits bool) {
 		return true
 	}
 	q, f := c.request, c.request.read(r)
-	fits = !errors.Is(f.err, link.ErrOutOfStep)
+	fits = f.err != link.ErrOutOfStep //nolint:errorlint // no Unwrap of a user's error may run under the mutex
 	if q.of != nil {
 		settles := r.Err == nil && fits && r.Settles(time.Duration(q.of.longest.Load()))
 		c.node.change(q.of, func(claim *claim) {
@@ -212,6 +212,10 @@ const (
 func (n *node) Tick(now time.Time) (unsure bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.unsure == 0 { // inCharge may still have many that are held
+		n.pause = 0
+		return false
+	}
 	repeat, owing := !now.Before(n.due), false
 	for _, of := range n.inCharge {
 		switch c := &of.claims[n.index]; {

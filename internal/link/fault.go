@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -93,17 +94,14 @@ type replyError string
 
 func (e replyError) Error() string { return string(e) }
 
-var (
-	// unfit is what a log should not have of a server's words: control characters, and
-	// the arguments that "unknown command" repeats, a token among them.
-	unfit = regexp.MustCompile(`, with args.*|\pC`)
+// inScript is what Redis before version 7 puts before an error inside a script.
+var inScript = regexp.MustCompile(`^ERR Error running script.*user_script:[0-9: -]+`)
 
-	// inScript is what Redis before version 7 puts before an error inside a script.
-	inScript = regexp.MustCompile(`^ERR Error running script.*user_script:[0-9: -]+`)
-)
-
+// serverError leaves out what a log should not have of a server's words: control
+// characters, and the arguments that "unknown command" repeats, a token among them.
 func serverError(text string) replyError {
-	text = unfit.ReplaceAllString(text, "")
+	text, _, _ = strings.Cut(text, ", with args")
+	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return !unicode.IsGraphic(r) }), "")
 	return replyError(text[:min(len(text), 200)])
 }
 

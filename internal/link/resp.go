@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -147,5 +148,6 @@ func (r Reply) Error() error {
 
 // HasCode reports whether the reply is an error that begins with one of codes.
 func (r *Reply) HasCode(codes ...string) bool {
-	return r.Kind == '-' && HasCode(r.Error(), codes...)
+	mentions := func(code string) bool { return bytes.Contains(r.Text, []byte(code)) } // quick, for a node that only fails
+	return r.Kind == '-' && slices.ContainsFunc(codes, mentions) && HasCode(r.Error(), codes...)
 }
