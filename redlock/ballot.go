@@ -18,8 +18,8 @@ import (
 type nodes struct {
 	all      []*node
 	open     context.Context
-	sleepers sync.Pool   // of *sleeper
-	mu       *link.Mutex // guards their links, all claims and all ballots
+	sleepers sync.Pool  // of *sleeper
+	mu       link.Mutex // guards their links, all claims and all ballots
 }
 
 // ballot is one question to all nodes and their votes on it. Votes that come after

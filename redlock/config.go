@@ -66,19 +66,15 @@ type Config struct {
 }
 
 // complete checks everything that can be checked before the first connection.
-// It returns a copy with the defaults in place, and what the caller should be
-// warned of. NodeTimeout and RenewInterval may stay 0: their defaults depend on
-// the TTL of the lock at hand.
-func (c Config) complete() (_ Config, warnings []string, err error) {
+// It returns a copy with the defaults in place. NodeTimeout and RenewInterval may
+// stay 0: their defaults depend on the TTL of the lock at hand.
+func (c Config) complete() (Config, error) {
 	if c.Nodes == nil {
 		c.Nodes = []Node{Addr("localhost", 6379)}
 	}
 	nodes, err := settings.ParseNodes(c.Nodes)
 	if err == nil {
 		err = settings.CheckDistinct(nodes)
-	}
-	if n := len(nodes); n%2 == 0 {
-		warnings = []string{fmt.Sprintf("%d nodes tolerate no more failures than %d would; an odd number is better", n, n-1)}
 	}
 	c.Nodes = nodesOf(nodes)
 	c.TTL = cmp.Or(c.TTL, 10*time.Second)
@@ -106,7 +102,7 @@ func (c Config) complete() (_ Config, warnings []string, err error) {
 	is.want(c.RetryDelayMin <= c.RetryDelayMax, "retry_delay_min",
 		"expected retry_delay_max (%v) at most, got %v", c.RetryDelayMax, c.RetryDelayMin)
 	c.TTL, err = c.usableTTL(c.TTL)
-	return c, warnings, cmp.Or(is.err, err, c.checkInterval(c.TTL))
+	return c, cmp.Or(is.err, err, c.checkInterval(c.TTL))
 }
 
 // usableTTL rounds ttl up to whole milliseconds, and refuses one that leaves no

@@ -17,17 +17,16 @@ import (
 	"github.com/redlock-go/redlock/internal/settings"
 )
 
-// newNodes makes the nodes of a manager. They connect with the first command.
-func newNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) []*node {
-	names, shared, mu := nodeNames(cfg.Nodes), new(sync.Map), new(link.Mutex)
-	nodes := make([]*node, len(cfg.Nodes))
+// addNodes makes the nodes of a manager. They connect with the first command.
+func (ns *nodes) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) {
+	names, shared := nodeNames(cfg.Nodes), new(sync.Map)
 	for i := range cfg.Nodes {
 		given := settings.Node(cfg.Nodes[i])
 		network, address, db := given.Place()
 		n := &node{
 			name: names[i], path: settings.AtIndex("nodes", i),
 			db: strconv.Itoa(db), replicated: given.Replicas > 0,
-			mu: mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
+			mu: &ns.mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
 		}
 		to := link.Config{
 			Network: network, Address: address, DB: given.DB, ClientName: given.ClientName,
@@ -45,10 +44,9 @@ func newNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Boo
 		}
 		n.link = link.New(to, &standing{
 			node: n, servers: shared, log: log, events: tell, guard: cfg.RestartGuard, admitting: admitting,
-		}, mu)
-		nodes[i] = n
+		}, &ns.mu)
+		ns.all = append(ns.all, n)
 	}
-	return nodes
 }
 
 // dialerOf is how connections to a node are opened. Whatever a Dialer of the user's

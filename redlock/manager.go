@@ -64,7 +64,7 @@ func Open(uris ...string) (*Manager, error) {
 // redis://localhost:6379; an empty, non-nil Nodes is a *ConfigError, as is
 // every other bad setting.
 func New(cfg Config, opts ...Option) (*Manager, error) {
-	cfg, warnings, err := cfg.complete()
+	cfg, err := cfg.complete()
 	if err != nil {
 		return nil, err
 	}
@@ -87,11 +87,10 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		return nil, configErrorf("WithLogger", "expected a logger, or no such option to log nothing, got nil")
 	}
 	m.open, m.shut = context.WithCancel(context.Background())
-	m.all = newNodes(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
-	m.nodes.mu = m.all[0].mu
+	m.addNodes(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
 	m.events.tasks, m.lines = &m.tasks, lines{nodes: &m.nodes, byKey: make(map[string]*line)}
-	for _, warning := range warnings {
-		m.log.Warn("redlock: " + warning)
+	if n := len(m.all); n%2 == 0 {
+		m.log.Warn(fmt.Sprintf("redlock: %d nodes tolerate no more failures than %d would; an odd number is better", n, n-1))
 	}
 	return m, nil
 }

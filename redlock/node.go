@@ -225,9 +225,9 @@ func (n *node) Tick(now time.Time) (unsure bool) {
 		default:
 			owing = true
 			if repeat {
-				again := &command{node: n, request: releaseRequest(of, n.db), number: c.sent(releases)}
-				again.request.Background = true
-				if n.link.SendLocked(again) != nil {
+				again := releaseRequest(of.key, of.token.text(), n.db).about(of, 0)
+				again.Background = true
+				if n.link.SendLocked(&command{node: n, request: again, number: c.sent(releases)}) != nil {
 					c.phase, repeat = doubt, false
 				}
 			}

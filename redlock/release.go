@@ -147,7 +147,7 @@ func (l *Lock) release(quiet bool) *ballot {
 			db = ""
 		}
 		if r == nil || db != told {
-			r, told = releaseRequest(l.entry, db), db
+			r, told = releaseRequest(l.entry.key, l.Token(), db).about(l.entry, 0), db
 		}
 		return r
 	})

@@ -106,12 +106,7 @@ const noExpiry = -time.Millisecond
 // releaseRequest deletes the key, if it holds the token, and tells those who listen
 // for it in db. A try that failed held nothing that anybody waits for: it leaves db
 // empty, and wakes no crowd that would only split the next vote.
-func releaseRequest(e *entry, db string) *request {
-	return releaseKind.request(false, "1", e.key, e.token.text(), db).about(e, 0)
-}
-
-// dropRequest is releaseRequest for a token that we have no claim to.
-func dropRequest(key, token, db string) *request {
+func releaseRequest(key, token, db string) *request {
 	return releaseKind.request(false, "1", key, token, db)
 }
 

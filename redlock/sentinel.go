@@ -65,12 +65,6 @@ func newSentinel(cfg *settings.Node, path string, dial dialer) *sentinel {
 	return s
 }
 
-// resolve returns the address of the master.
-func (s *sentinel) resolve(ctx context.Context) (string, error) {
-	best, err := s.ask(ctx)
-	return best.address, err
-}
-
 // watch returns when ctx ends, or with an error as soon as another master
 // than the one at address is to be believed. It asks every Sentinel each second, and
 // at once when one announces a change.
@@ -88,15 +82,15 @@ func (s *sentinel) watch(ctx context.Context, address string) error {
 		if pause(askInterval, ctx.Done(), s.news, nil); ctx.Err() != nil {
 			return nil
 		}
-		if best, _ := s.ask(ctx); best.address != "" && best.address != address {
-			return fmt.Errorf("another master is named by Sentinel now, %s", best.address)
+		if named, _ := s.resolve(ctx); named != "" && named != address {
+			return fmt.Errorf("another master is named by Sentinel now, %s", named)
 		}
 	}
 }
 
-// ask asks all Sentinels at once, and returns what to believe. One that is silent is
+// resolve asks all Sentinels at once for the master's address. One that is silent is
 // not waited for when another one has answered.
-func (s *sentinel) ask(ctx context.Context) (naming, error) {
+func (s *sentinel) resolve(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	answers := make(chan naming, len(s.links)) // with room for all: no link waits for us
@@ -117,10 +111,10 @@ func (s *sentinel) ask(ctx context.Context) (naming, error) {
 	}
 	best := s.believed(said)
 	if best.address == "" {
-		return best, s.failure(said)
+		return "", s.failure(said)
 	}
 	s.epoch = best.epoch
-	return best, nil
+	return best.address, nil
 }
 
 // question asks a Sentinel for the epoch and the address in one go, so that they
