@@ -36,8 +36,8 @@ func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption)
 func (m *Manager) TryLock(ctx context.Context, resource string, opts ...LockOption) (*Lock, error) {
 	return m.take(ctx, "lock", resource, opts, func(ctx context.Context, o *lockOptions) (*Lock, error) {
 		lock, _, err := m.contend(ctx, o)
-		if !o.tells && errors.Is(err, ErrTaken) {
-			o.tells = true // only this question tells whether that is a lock at all
+		if !o.useScript && errors.Is(err, ErrTaken) {
+			o.useScript = true // only this question tells whether that is a lock at all
 			lock, _, err = m.contend(ctx, o)
 		}
 		return lock, err
@@ -72,7 +72,7 @@ func (m *Manager) contend(ctx context.Context, o *lockOptions) (*Lock, *ballot, 
 		if !split || same == sameHolder || round == maxRounds || !pause(wait, ctx.Done(), m.open.Done(), nil) {
 			return nil, b, err
 		}
-		o.tells = true
+		o.useScript = true
 	}
 }
 
@@ -100,7 +100,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lo
 	l, enough := newLock(m, o, start), judged
 	l.until = l.trustedFor(start, l.ttl)
 	r := setRequest(l.entry, l.ttl)
-	if o.tells || o.token != "" {
+	if o.useScript || o.token != "" {
 		r = acquireRequest(l.entry, l.ttl, false)
 	}
 	if o.token != "" {
@@ -122,7 +122,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lo
 	}
 	if err == nil && l.entry.noExpiry {
 		// It was acquired with a TTL, so that a holder that dies half-way leaves nothing
-		// behind for good. A node that grants late loses it when the lock is next confirmed.
+		// behind for good. If a node grants late, the next confirmation removes its TTL.
 		l.entry.expires.Store(0)
 		b = m.ask(extendRequest(l.entry, noExpiry))
 		if b.wait(ctx, timeout, judged).verdict() != won {
@@ -201,8 +201,8 @@ func (m *Manager) lock(ctx context.Context, o *lockOptions) (*Lock, error) {
 
 // keepAsking tries until it has the lock or has to give up.
 func (m *Manager) keepAsking(ctx context.Context, o *lockOptions, l *line) (*Lock, error) {
-	o.tells = o.tells || o.backoff != nil // the first pause may be longer than the holder's TTL
-	var last *QuorumError                 // of the last try that was not cut short
+	o.useScript = o.useScript || o.backoff != nil // the first pause may be longer than the holder's TTL
+	var last *QuorumError                         // of the last try that was not cut short
 	for tries, barren := 0, 0; ctx.Err() == nil && m.open.Err() == nil; {
 		freed, after := l.prepare()
 		if own := m.holder(o.key); own != nil && !o.alone && own.Token() != o.token { // the nodes would say no
@@ -231,13 +231,15 @@ func (m *Manager) keepAsking(ctx context.Context, o *lockOptions, l *line) (*Loc
 		if o.backoff != nil {
 			most = o.backoff(tries)
 		}
-		told := o.tells
-		o.waited, o.tells = true, true
+		told := o.useScript
+		o.waited, o.useScript = true, true
 		if l.listen(b) && !told {
 			continue // no message will wake us, and only the next question says for how long it is taken
 		}
 		if !pause(min(most, b.freeIn()), freed, ctx.Done(), m.open.Done()) && tries == 2 && !o.alone {
-			o.tells = m.needsScript(o) // after the first release a plain SET has it 5% sooner
+			// The subscription caused try 2, so this is the first release that we hear of. The
+			// key is probably free, and a plain SET has it 5% sooner.
+			o.useScript = m.needsScript(o)
 		}
 	}
 	if last != nil {

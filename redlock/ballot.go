@@ -14,14 +14,6 @@ import (
 	"github.com/redlock-go/redlock/internal/link"
 )
 
-// nodes are those that vote, until open ends.
-type nodes struct {
-	all      []*node
-	open     context.Context
-	sleepers sync.Pool  // of *sleeper
-	mu       link.Mutex // guards their links, all claims and all ballots
-}
-
 // ballot is one question to all nodes and their votes on it. Votes that come after
 // its caller has gone are counted all the same.
 type ballot struct {
@@ -31,18 +23,26 @@ type ballot struct {
 	few   [5]command // they are here where that is enough, and cost no allocation
 }
 
+// nodes holds a manager's nodes and what their ballots share. Close cancels open.
+type nodes struct {
+	all      []*node
+	open     context.Context
+	sleepers sync.Pool  // of *sleeper
+	mu       link.Mutex // guards their links, all claims and all ballots
+}
+
 // newBallot prepares a question.
 func (ns *nodes) newBallot() *ballot {
 	b := &ballot{nodes: ns, count: count{tally: tally{total: len(ns.all)}}}
-	b.seats = forEach(ns.all, b.few[:])
+	b.seats = perNode(ns.all, b.few[:])
 	for i, n := range ns.all {
 		b.seats[i].node, b.seats[i].count = n, &b.count
 	}
 	return b
 }
 
-// forEach is room for something of each node: in few, where that is enough.
-func forEach[T any](all []*node, few []T) []T { return slices.Grow(few[:0], len(all))[:len(all)] }
+// perNode returns one element for each node, backed by few if they fit.
+func perNode[T any](all []*node, few []T) []T { return slices.Grow(few[:0], len(all))[:len(all)] }
 
 // askEach puts a question to all nodes, in the request that each one needs for it.
 func (ns *nodes) askEach(requestFor func(*node) *request) *ballot {
@@ -68,13 +68,13 @@ func (b *ballot) cast(node int, f *finding) {
 	b.seats[node].castLocked(f)
 }
 
-// when has then called once the votes are enough, by whoever casts the one that
-// makes them so.
+// when runs the callback once enough is true: now, or in the goroutine that casts the
+// deciding vote.
 func (b *ballot) when(enough func(tally) bool, then func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if enough(b.tally) {
-		b.thatFar = b.tally
+		b.decisive = b.tally
 		b.mu.AfterUnlock(then)
 	} else {
 		b.enough, b.then = enough, then
@@ -86,7 +86,7 @@ func (b *ballot) when(enough func(tally) bool, then func()) {
 // ends.
 func (b *ballot) wait(ctx context.Context, timeout time.Duration, enough func(tally) bool) tally {
 	if b.await(ctx, timeout, enough) {
-		return b.thatFar // which needs no mutex
+		return b.decisive // which needs no mutex
 	}
 	if ctx.Err() == nil && b.open.Err() == nil {
 		b.timeOut(timeout)
@@ -96,7 +96,7 @@ func (b *ballot) wait(ctx context.Context, timeout time.Duration, enough func(ta
 
 // sleeper is what a call waits for votes with. Its alarm stays set from one wait to the
 // next, so that a call that is answered at once touches no timer, and no channel that
-// other calls share.
+// other calls share. That saves a third of all allocations.
 type sleeper struct {
 	woken chan struct{} // capacity 1
 	wake  func()

@@ -10,10 +10,10 @@ import (
 	"github.com/redlock-go/redlock/internal/settings"
 )
 
-// take checks a call's arguments, counts it in while take runs, and tells the hooks.
+// take checks a call's arguments, makes Close wait while acquire runs, and tells the hooks.
 func (m *Manager) take(
 	ctx context.Context, op, resource string, opts []LockOption,
-	take func(context.Context, *lockOptions) (*Lock, error),
+	acquire func(context.Context, *lockOptions) (*Lock, error),
 ) (lock *Lock, err error) {
 	if err := m.begin(); err != nil {
 		return nil, err
@@ -22,7 +22,7 @@ func (m *Manager) take(
 	defer func() { m.tellTaken(ctx, o, lock, err) }()
 	defer m.leave() // also when a function of the caller's panics
 	if err = cmp.Or(err, ctx.Err()); err == nil {
-		lock, err = take(ctx, o)
+		lock, err = acquire(ctx, o)
 	}
 	return lock, m.explain(ctx, op, resource, err)
 }
@@ -45,7 +45,7 @@ func (m *Manager) lockOptions(resource string, opts []LockOption) (*lockOptions,
 	o.want(!o.noExpiry || !o.renew, "auto_renew", "expected WithAutoRenew or WithNoExpiry, got both")
 	o.want(!o.noExpiry || m.cfg.RestartGuard == 0, "WithNoExpiry", "expected no restart_guard beside it, but it is set: "+
 		"a node that has forgotten the lock could never be admitted")
-	o.tells = m.needsScript(o)
+	o.useScript = m.needsScript(o)
 	o.attempts = cmp.Or(o.attempts, m.cfg.Attempts)
 	o.alone = o.attempts > 0 || o.backoff != nil
 	o.ttl, err = m.cfg.usableTTL(cmp.Or(o.ttl, m.cfg.TTL))

@@ -6,14 +6,16 @@ package redlock
 //
 //	          an acquire  a release      the last result
 //	gone      asked
-//	asked                 freeing        granted: held; refused, rejected: gone; lost: doubt
-//	awaited                              granted: doubt; refused, rejected, lost: gone
+//	asked                 freeing        granted: held; refused, failed: gone; lost: doubt
+//	awaited                              granted: doubt; refused, failed, lost: gone
 //	held      asked       freeing        refused, when asked whether it is there: gone
 //	doubt     asked       freeing
-//	freeing   asked       freeing        answered: gone; rejected, lost: doubt
+//	freeing   asked       freeing        answered: gone; failed, lost: doubt
+//
+// node.forget turns asked into awaited.
 //
 // A key may be taken again behind its own release. What an older command may have
-// left is then the new one's, which is why an acquire that was rejected leaves a
+// left is then the new one's, which is why an acquire that has failed leaves a
 // doubt there was before.
 type claim struct {
 	last    uint16 // the number of the last command; it wraps around, as fewer are under way

@@ -64,13 +64,13 @@ func (l *Lock) extend(ctx context.Context, ttl, by time.Duration) error {
 		if err := cmp.Or(l.Err(), ctx.Err()); err != nil {
 			return err
 		}
-		other := l.take(&l.extending)
+		other := l.beginTurn(&l.extending)
 		if other == nil {
 			break
 		}
 		pause(l.Remaining(), other, l.Done(), ctx.Done())
 	}
-	defer l.done(&l.extending)
+	defer l.endTurn(&l.extending)
 	start := time.Now()
 	left := remaining(start, l.Until())
 	if by > 0 {

@@ -5,6 +5,18 @@ import (
 	"time"
 )
 
+// ledger has the claims of all locks on one node. Whoever uses it or a claim holds the
+// mutex that all nodes share.
+type ledger struct {
+	index  int // of the node, among the manager's
+	unsure int // the number of claims that are neither gone nor held
+
+	// inCharge has the entries whose claims are in doubt, until the node has answered a
+	// release, and those whose token may be used again: the next use finds there what
+	// this one may have left, and takes it over.
+	inCharge map[use]*entry
+}
+
 // maxUnsure limits how many keys of ours one node may have without our knowing. Each
 // acquire takes its place before it is sent, so that there is one for its release.
 const maxUnsure = 8192
@@ -43,32 +55,21 @@ func (e *entry) use() use { return use{e.key, e.token.text()} }
 // may be slow, and a reply may have been long on its way.
 const afterlife = time.Second
 
-// ledger has the claims of all locks on one node. The node's mutex guards it and them.
-type ledger struct {
-	index  int // of the node, among the manager's
-	unsure int // how many claims are
-
-	// inCharge has the entries whose claims are in doubt, until the node has answered a
-	// release, and those whose token may be used again: the next use finds there what
-	// this one may have left, and takes it over.
-	inCharge map[use]*entry
-}
-
-// change does f to the claim on an entry, and keeps the books. A step from one unsure
-// phase to another needs none.
+// change does f to the claim on an entry, and updates unsure and inCharge. A step from
+// one unsure phase to another may bypass it.
 func (n *ledger) change(of *entry, f func(*claim)) {
 	c := &of.claims[n.index]
 	if c.unsure() {
 		n.unsure--
 	}
 	f(c)
-	owes := c.phase == doubt || of.token.chosen() && c.phase != gone
+	tracked := c.phase == doubt || of.token.chosen() && c.phase != gone
 	switch first := n.lastUse(of); {
-	case owes && first == nil:
+	case tracked && first == nil:
 		n.inCharge[of.use()] = of
-	case owes && first != of: // the token is in use again
+	case tracked && first != of: // the token is in use again
 		c.drop()
-	case !owes && first == of:
+	case !tracked && first == of:
 		delete(n.inCharge, of.use())
 	}
 	if c.unsure() {

@@ -33,7 +33,7 @@ type Lock struct {
 	extending bool // by an Extend, ExtendBy or renewal; guarded by mu, as is all below
 	unlocking bool // by an Unlock
 	mu        sync.Mutex
-	turned    chan struct{} // closed when one of these has ended; nil: nobody waits for that
+	turnEnded chan struct{} // closed when an Extend, renewal or Unlock ends; nil: nobody waits for that
 	cause     error         // why the lock is over; nil: it is not
 	until     time.Time
 	life      *life // nil: nobody has asked for it
@@ -45,29 +45,29 @@ type life struct {
 	end context.CancelCauseFunc
 }
 
-// take begins an Extend or an Unlock, of which one runs at a time. While another one runs, it
+// beginTurn begins an Extend or an Unlock, of which one runs at a time. While another one runs, it
 // returns a channel that is closed when one ends: waiting for a Mutex would stop the clock of
 // a synctest bubble.
-func (l *Lock) take(doing *bool) (other <-chan struct{}) {
+func (l *Lock) beginTurn(doing *bool) (other <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !*doing {
 		*doing = true
 		return nil
 	}
-	if l.turned == nil {
-		l.turned = make(chan struct{})
+	if l.turnEnded == nil {
+		l.turnEnded = make(chan struct{})
 	}
-	return l.turned
+	return l.turnEnded
 }
 
-// done ends what take began.
-func (l *Lock) done(doing *bool) {
+// endTurn ends what beginTurn began.
+func (l *Lock) endTurn(doing *bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if *doing = false; l.turned != nil {
-		close(l.turned)
-		l.turned = nil
+	if *doing = false; l.turnEnded != nil {
+		close(l.turnEnded)
+		l.turnEnded = nil
 	}
 }
 
@@ -81,7 +81,7 @@ func newLock(m *Manager, o *lockOptions, start time.Time) *Lock {
 		key: o.key, token: newToken(o.token, &m.cfg.Owner),
 		noExpiry: o.noExpiry, fenced: o.fence, guarded: m.cfg.RestartGuard > 0,
 	}
-	l.entry.claims = forEach(m.all, l.entry.few[:])
+	l.entry.claims = perNode(m.all, l.entry.few[:])
 	l.entry.lasts(l.ttl)
 	l.entry.expires.Store(start.Add(l.ttl + afterlife).Unix())
 	return l

@@ -36,11 +36,11 @@ type command struct {
 
 // count is the tally of a ballot, and who is told of its votes.
 type count struct {
-	tally   tally
-	thatFar tally                  // when the votes were enough
-	enough  func(tally) bool       // see ballot.when; nil: nobody waits
-	then    func()                 // as enough
-	each    func(node int, v vote) // see ballot.onEach
+	tally    tally
+	decisive tally                  // the tally at the moment enough became true
+	enough   func(tally) bool       // see ballot.when; nil: nobody waits
+	then     func()                 // called once, at that moment
+	each     func(node int, v vote) // see ballot.onEach
 }
 
 // Request is what a link sends.
@@ -86,7 +86,7 @@ func (c *command) castLocked(f *finding) {
 		c.node.mu.AfterUnlock(func() { each(c.node.index, f.vote) })
 	}
 	if to.enough != nil && to.enough(to.tally) {
-		to.enough, to.thatFar = nil, to.tally
+		to.enough, to.decisive = nil, to.tally
 		c.node.mu.AfterUnlock(to.then)
 	}
 }
@@ -134,7 +134,7 @@ func (n *node) send(c *command) {
 	n.sendLocked(c)
 }
 
-// sendLocked sends c, unless its claim tells the vote.
+// sendLocked sends c, or casts its vote at once if the claim already decides it.
 func (n *node) sendLocked(c *command) {
 	if known := n.noteLocked(c); known != nil {
 		c.castLocked(known)
@@ -186,21 +186,21 @@ func (n *node) adopt(of *entry) {
 	n.change(of, func(c *claim) { c.phase = held })
 }
 
-// forget leaves to expire what there may be of an entry. With granted false a key that the
-// node has granted, or grants yet, is still to be released. So is always one that an
+// forget leaves to expire what there may be of an entry. Unless evenGranted is set, a key
+// that is granted now or later is still released. So is always one that an
 // earlier lock with the same token may have left without expiry.
-func (n *node) forget(of *entry, granted bool) {
+func (n *node) forget(of *entry, evenGranted bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch c := &of.claims[n.index]; {
-	case c.phase == asked && !c.left && !granted:
+	case c.phase == asked && !c.left && !evenGranted:
 		c.phase = awaited
-	case c.phase == held && granted, c.phase != held && (!c.left || granted && !c.endless):
+	case c.phase == held && evenGranted, c.phase != held && (!c.left || evenGranted && !c.endless):
 		n.change(of, (*claim).drop)
 	}
 }
 
-// A release that the node has refused is repeated after a pause that doubles.
+// A release that failed or was lost is repeated after a pause that doubles.
 const (
 	firstRepeat = 250 * time.Millisecond
 	lastRepeat  = 2 * time.Second

@@ -33,10 +33,10 @@ type lockOptions struct {
 
 	// What follows is no option: the call notes it as it goes on.
 
-	begun  time.Time // of the call, for the hooks
-	alone  bool      // it has pauses of its own: it stands in no line
-	tells  bool      // from the first refusal on: who has it, and for how long?
-	waited bool      // it was not served at its first question
+	begun     time.Time // when the call began
+	alone     bool      // it has pauses of its own: it stands in no line
+	useScript bool      // in place of SET: for a fence, the restart guard, or the holder's token and TTL
+	waited    bool      // it was not served at its first question
 }
 
 // checks keeps the error of the first check that has failed.

@@ -40,10 +40,10 @@ func (l *Lock) unlock(ctx context.Context) error {
 	if cause := l.Err(); cause != ErrReleased { //nolint:errorlint // and not errDetached
 		return cause
 	}
-	for other := l.take(&l.unlocking); other != nil; other = l.take(&l.unlocking) {
+	for other := l.beginTurn(&l.unlocking); other != nil; other = l.beginTurn(&l.unlocking) {
 		<-other
 	}
-	defer l.done(&l.unlocking)
+	defer l.endTurn(&l.unlocking)
 	if l.unlocked {
 		return ErrReleased
 	}
@@ -155,9 +155,9 @@ func (l *Lock) release(quiet bool) *ballot {
 
 // forget leaves the keys to expire, or to whoever goes on with the token. If they were
 // not granted, they may be somebody else's, who has the same one.
-func (l *Lock) forget(granted bool) {
+func (l *Lock) forget(evenGranted bool) {
 	for _, n := range l.m.all {
-		n.forget(l.entry, granted)
+		n.forget(l.entry, evenGranted)
 	}
 }
 

@@ -7,10 +7,6 @@ import (
 	"time"
 )
 
-// confirmEvery is how often a lock is confirmed at the least, also where it has been
-// extended far ahead.
-const confirmEvery = time.Minute
-
 // hold starts the life of a lock that was won. An older one of the same key cannot
 // have a majority any more: it is over before the new one is returned.
 func (l *Lock) hold(renew bool) error {
@@ -28,32 +24,32 @@ func (l *Lock) hold(renew bool) error {
 	if older != nil {
 		older.lose(ErrLost)
 	}
-	l.lookIn(jitter(max(l.next(), 0))) // locks that were taken at once are not renewed at once
+	l.scheduleIn(jitter(max(l.next(), 0))) // locks that were taken at once are not renewed at once
 	return nil
 }
 
-// lookIn has the lock looked at after d, or at its end if that is earlier.
-func (l *Lock) lookIn(d time.Duration) { l.m.schedule.set(l, min(d, l.Remaining())) }
+// scheduleIn has the lock looked at after d, or at its end if that is earlier.
+func (l *Lock) scheduleIn(d time.Duration) { l.m.schedule.set(l, min(d, l.Remaining())) }
 
-// look is called when the lock is due.
-func (l *Lock) look() {
+// onDue is called by the schedule: it ends the lock, renews it, or times a renewal out.
+func (l *Lock) onDue() {
 	if l.Err() != nil || !l.m.enter() { // Err ends a lock whose time is over
 		return
 	}
 	defer l.m.leave()
 	switch asked := l.renewal.Load(); {
 	case !l.renewed: // its end is still to come
-		l.lookIn(l.next())
+		l.scheduleIn(l.next())
 	case asked != nil:
 		asked.timeOut(l.m.nodeTimeout(l.ttl)) // which decides it
-	case l.take(&l.extending) != nil: // its holder is about to extend it
+	case l.beginTurn(&l.extending) != nil: // its holder is about to extend it
 		l.renewSoon()
 	default:
 		l.renew()
 	}
 }
 
-// renew asks the nodes to keep the lock; look has taken extending for it. No goroutine
+// renew asks the nodes to keep the lock; onDue has begun its turn. No goroutine
 // waits for the votes: whoever casts the one that decides goes on.
 func (l *Lock) renew() {
 	start, r := time.Now(), extendRequest(l.entry, l.ttl)
@@ -63,11 +59,11 @@ func (l *Lock) renew() {
 	r.Background = true
 	b := l.m.ask(r)
 	l.renewal.Store(b)
-	l.lookIn(l.m.nodeTimeout(l.ttl))
+	l.scheduleIn(l.m.nodeTimeout(l.ttl))
 	b.when(decided, func() {
 		l.renewal.Store(nil)
 		err := l.extended(context.Background(), "renew", b, start, l.ttl)
-		l.done(&l.extending)
+		l.endTurn(&l.extending)
 		if l.Err() != nil {
 			return
 		}
@@ -79,7 +75,11 @@ func (l *Lock) renew() {
 }
 
 // renewSoon comes after a renewal that failed. There is time for more than ten of them.
-func (l *Lock) renewSoon() { l.lookIn(min(l.m.renewInterval(l.ttl)/8, 500*time.Millisecond)) }
+func (l *Lock) renewSoon() { l.scheduleIn(min(l.m.renewInterval(l.ttl)/8, 500*time.Millisecond)) }
+
+// confirmEvery is how often a lock is confirmed at the least, also where it has been
+// extended far ahead.
+const confirmEvery = time.Minute
 
 // next is when a lock that was just confirmed is to be renewed: when its validity less
 // the interval is left, however it was extended. That is up to a tenth of the interval
@@ -87,7 +87,7 @@ func (l *Lock) renewSoon() { l.lookIn(min(l.m.renewInterval(l.ttl)/8, 500*time.M
 // same.
 func (l *Lock) next() time.Duration {
 	if !l.renewed {
-		return maxTTL // never: lookIn has it looked at when it ends
+		return maxTTL // never: scheduleIn has it looked at when it ends
 	}
 	interval := l.m.renewInterval(l.ttl)
 	next := interval - jitter(interval/10)
@@ -123,7 +123,7 @@ func (l *Lock) extended(ctx context.Context, op string, b *ballot, start time.Ti
 		if err := l.Err(); err != nil {
 			return err
 		}
-		l.lookIn(l.next())
+		l.scheduleIn(l.next())
 		b.onEach(func(node int, v vote) {
 			if v == refused {
 				l.heal(l.m.all[node])

@@ -10,7 +10,9 @@ import (
 	"github.com/redlock-go/redlock/internal/scripts"
 )
 
-// request is a command as all nodes get it.
+// request is a Redis command, encoded once for all nodes. A new one needs a kind and a
+// function here, a place in scripts.All if it is a script, and a case in request.read if
+// its reply is more than yes or no.
 type request struct {
 	*kind
 	of  *entry        // whose claims it is for; nil: none
@@ -104,8 +106,8 @@ func extendRequest(e *entry, ttl time.Duration) *request {
 const noExpiry = -time.Millisecond
 
 // releaseRequest deletes the key, if it holds the token, and tells those who listen
-// for it in db. A try that failed held nothing that anybody waits for: it leaves db
-// empty, and wakes no crowd that would only split the next vote.
+// for it in db. An empty db tells nobody: after a failed try, where a crowd would only
+// split the next vote, and when the lock passes to a caller in this process.
 func releaseRequest(key, token, db string) *request {
 	return releaseKind.request(false, "1", key, token, db)
 }

@@ -25,7 +25,7 @@ const (
 // of the lock's memory.
 type token struct {
 	random *[randomLength / 2]byte // a pointer, so that no way of printing a Lock follows it; nil: it was chosen
-	label  *string                 // of the owner; of a token that was chosen all of it
+	label  *string                 // the owner's label, or the whole token if the caller chose it
 }
 
 // newToken is 128 random bits and the owner's label, unless the caller has chosen one.

@@ -4,7 +4,8 @@
 // A [Link] writes commands in the order in which it took them, and gives each
 // exactly one result, in the same order: answered, never sent, or lost, where the
 // connection ended first and the server may have executed the command. Nothing
-// is ever sent twice.
+// is ever sent twice. When a connection ends, serve in this file hands out those
+// results, and run connects again.
 //
 // A new connection begins with a barrier: the server drops the older ones of the
 // link, which may have commands in its buffers. From then on an answer is the

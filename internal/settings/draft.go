@@ -19,7 +19,7 @@ import (
 )
 
 // draft is a Node that is being read, from a mapping or from a URI. Both come
-// down to the same settings: their names are known here and nowhere else.
+// down to the same settings, which newDraft lists.
 type draft struct {
 	Node
 	table

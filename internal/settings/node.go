@@ -46,7 +46,7 @@ type Node struct {
 	Client         redis.UniversalClient
 }
 
-// Error names a setting that is wrong. Neither part ever repeats what was
+// Error names a setting that is wrong. Neither part ever repeats text that was
 // given: it may be a password in the wrong place.
 type Error struct{ Field, Msg string }
 
