@@ -86,7 +86,7 @@ func TestALockAndItsReleaseTakeAtMostSixteenAllocations(t *testing.T) {
 }
 
 func TestARenewedLockTakesAtMost400Bytes(t *testing.T) {
-	const locks = 1500
+	const locks = 3000
 	synctest.Test(t, func(t *testing.T) {
 		m := onYesNodes(t, 1, net.Pipe)
 		before := heapInUse()
