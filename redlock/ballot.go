@@ -27,8 +27,8 @@ type ballot struct {
 type nodes struct {
 	all      []*node
 	open     context.Context
-	sleepers sync.Pool  // of *sleeper
-	mu       link.Mutex // guards their links, all claims and all ballots
+	sleepers sync.Pool   // of *sleeper
+	mu       *link.Mutex // guards their links, all claims and all ballots
 }
 
 // newBallot prepares a question.

@@ -19,6 +19,7 @@ import (
 
 // addNodes makes the nodes of a manager. They connect with the first command.
 func (ns *nodes) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) {
+	ns.mu = new(link.Mutex) // a pointer, so that printing a Manager does not read it
 	names, shared := nodeNames(cfg.Nodes), new(sync.Map)
 	for i := range cfg.Nodes {
 		given := settings.Node(cfg.Nodes[i])
@@ -26,7 +27,7 @@ func (ns *nodes) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting
 		n := &node{
 			name: names[i], path: settings.AtIndex("nodes", i),
 			db: strconv.Itoa(db), replicated: given.Replicas > 0,
-			mu: &ns.mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
+			mu: ns.mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
 		}
 		to := link.Config{
 			Network: network, Address: address, DB: given.DB, ClientName: given.ClientName,
@@ -44,7 +45,7 @@ func (ns *nodes) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting
 		}
 		n.link = link.New(to, &standing{
 			node: n, servers: shared, log: log, events: tell, guard: cfg.RestartGuard, admitting: admitting,
-		}, &ns.mu)
+		}, ns.mu)
 		ns.all = append(ns.all, n)
 	}
 }
