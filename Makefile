@@ -114,6 +114,8 @@ clean: ## Remove containers of killed test runs, and the tools that make has bui
 counts: ## Build what counts the results of the tests
 	@cd test && $(GO) build -o $(BIN)/counts ./cmd/counts
 
+# Optimising the linters takes longer than they run.
 $(GOLANGCI_LINT):
-	GOBIN=$(BIN) $(GO) install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+	GOBIN=$(BIN) $(GO) install $(foreach tree,github.com honnef.co,-gcflags='$(tree)/...=-N -l -dwarf=false') \
+		github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 	mv $(BIN)/golangci-lint $@

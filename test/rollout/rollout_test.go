@@ -83,11 +83,11 @@ func oldTree(t *testing.T) string {
 	return dir
 }
 
-// build compiles the program. By -trimpath Go's cache knows the old tree again.
+// build compiles the program. With -trimpath it would compile all that it imports anew.
 func build(t *testing.T, library string) string {
 	source, _ := filepath.Abs("process/main.go")
 	program := filepath.Join(t.TempDir(), "process")
-	run(t, "go", "-C", library, "build", "-trimpath", "-o", program, source)
+	run(t, "go", "-C", library, "build", "-o", program, source)
 	return program
 }
 
