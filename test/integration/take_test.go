@@ -52,6 +52,7 @@ func TestALockLivesOnEveryKindOfServer(t *testing.T) {
 		won := async(func() error { _, err := other.Lock(ctx, resource); return err })
 		must(t, lock.Unlock(ctx))
 		must(t, await(t, won))
+		must(t, other.Ping(ctx)) // its acquire may still be on its way to the node beyond the majority
 		must(t, m.ForceUnlock(ctx, resource))
 		q.wantFree(t, resource)
 
