@@ -114,7 +114,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lo
 		b.await(ctx, min(max(time.Since(start), leastTrip), timeout), complete)
 	}
 	var err error
-	if t.verdict() != won || !before(time.Now(), l.until) {
+	if !l.wonInTime(t) { // judge counts anew, which takes the mutex
 		err = l.judge(ctx, b)
 	}
 	if err == nil && o.fence {
@@ -144,10 +144,13 @@ func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lo
 	return nil, b, err
 }
 
+// wonInTime reports whether a majority has granted a try whose validity is not over yet.
+func (l *Lock) wonInTime(t tally) bool { return t.verdict() == won && before(time.Now(), l.until) }
+
 // judge makes the error of a try from its votes; nil if it was won in time.
 func (l *Lock) judge(ctx context.Context, b *ballot) error {
 	t, verdict := b.sum(), ErrNoQuorum
-	if t.verdict() == won && before(time.Now(), l.until) {
+	if l.wonInTime(t) {
 		return nil
 	}
 	if t.verdict() == beaten {
