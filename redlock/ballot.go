@@ -31,7 +31,7 @@ type nodes struct {
 	mu       *link.Mutex // guards their links, all claims and all ballots
 }
 
-// newBallot prepares a question.
+// newBallot has a seat for each node, and no request yet.
 func (ns *nodes) newBallot() *ballot {
 	b := &ballot{nodes: ns, count: count{tally: tally{total: len(ns.all)}}}
 	b.seats = perNode(ns.all, b.few[:])
@@ -44,22 +44,27 @@ func (ns *nodes) newBallot() *ballot {
 // perNode returns one element for each node, backed by few if they fit.
 func perNode[T any](all []*node, few []T) []T { return slices.Grow(few[:0], len(all))[:len(all)] }
 
-// askEach puts a question to all nodes, in the request that each one needs for it.
-func (ns *nodes) askEach(requestFor func(*node) *request) *ballot {
+// prepare makes a question to all nodes, in the request that each one needs for it.
+func (ns *nodes) prepare(requestFor func(*node) *request) *ballot {
 	b := ns.newBallot()
 	for i, n := range ns.all {
 		b.seats[i].request = requestFor(n)
 	}
-	ns.mu.Lock()
-	defer ns.mu.Unlock()
-	for i, n := range ns.all {
+	return b
+}
+
+// send puts the question to the nodes.
+func (b *ballot) send() *ballot {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, n := range b.all {
 		n.sendLocked(&b.seats[i])
 	}
 	return b
 }
 
 // ask sends one request to all nodes.
-func (ns *nodes) ask(r *request) *ballot { return ns.askEach(func(*node) *request { return r }) }
+func (ns *nodes) ask(r *request) *ballot { return ns.prepare(func(*node) *request { return r }).send() }
 
 // cast counts a node's vote, if it has none yet.
 func (b *ballot) cast(node int, f *finding) {

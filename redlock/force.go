@@ -46,7 +46,8 @@ func (m *Manager) forceUnlock(ctx context.Context, key string) (gone *ballot, de
 			continue
 		}
 		released[token] = true
-		b := m.askEach(func(n *node) *request { return releaseRequest(key, token, n.db) }) // a silent one may have it too
+		// All nodes are asked: a silent one may have it too.
+		b := m.prepare(func(n *node) *request { return releaseRequest(key, token, n.db) }).send()
 		if l := m.holder(key); l != nil && l.Token() == token {
 			l.lose(ErrLost)
 		}

@@ -182,12 +182,12 @@ func (m *Manager) question(
 // look asks every node what stands at key, and waits for all of them. If it holds the
 // token touch, the replicas of a node that has any must have confirmed it.
 func (m *Manager) look(ctx context.Context, key, touch string) *ballot {
-	b := m.askEach(func(n *node) *request {
+	b := m.prepare(func(n *node) *request {
 		if n.replicated {
 			return lookRequest(key, touch)
 		}
 		return lookRequest(key, "")
-	})
+	}).send()
 	b.wait(ctx, m.nodeTimeout(m.cfg.TTL), complete)
 	return b
 }

@@ -33,6 +33,7 @@ type Manager struct {
 	lines  lines
 
 	schedule schedule
+	batcher  batcher
 
 	admitting atomic.Bool // see Admit
 	using     sync.Map    // see useAlone

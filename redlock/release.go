@@ -131,17 +131,24 @@ func (l *Lock) giveBack() *ballot {
 // free releases the keys of a lock that is over, and then wakes the next caller in this
 // process: its question reaches every node behind the release.
 func (l *Lock) free() *ballot {
-	b := l.release(l.m.lines.passOn(l.entry.key))
+	wanted, quiet := l.m.lines.passOn(l.entry.key)
+	b := l.release(quiet)
+	// A batch leaves a moment later, which must not let the next use of the key or token get ahead.
+	if l.m.inside.Load() > busyCalls && !wanted && !l.entry.token.chosen() {
+		l.m.batcher.send(b)
+	} else {
+		b.send()
+	}
 	l.unlist()
 	return b
 }
 
-// release asks every node that may have the key to delete it, and returns the ballot on
-// that. Unless it is quiet, the nodes tell the processes that wait.
+// release prepares the question that has every node delete the key that may have it.
+// Unless it is quiet, the nodes tell the processes that wait.
 func (l *Lock) release(quiet bool) *ballot {
 	var r *request // one for all nodes, but where their databases differ
 	told := ""
-	return l.m.askEach(func(n *node) *request {
+	return l.m.prepare(func(n *node) *request {
 		db := n.db
 		if quiet {
 			db = ""

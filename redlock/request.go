@@ -15,8 +15,9 @@ import (
 // its reply is more than yes or no.
 type request struct {
 	*kind
-	of  *entry        // whose claims it is for; nil: none
-	ttl time.Duration // that an acquire or an extend asks for
+	of    *entry        // whose claims it is for; nil: none
+	ttl   time.Duration // that an acquire or an extend asks for
+	token string        // of a release, for a batch
 	link.Request
 }
 
@@ -34,6 +35,7 @@ var (
 	pingKind    = &kind{0, confirms, "+PONG", ""}
 	acquireKind = scriptKind(scripts.Acquire, acquires, ":1", ":0")
 	admitKind   = scriptKind(scripts.Admit, confirms, ":1", ":0")
+	batchKind   = scriptKind(scripts.Batch, releases, "", "")
 	confirmKind = scriptKind(scripts.Confirm, confirms, ":1", ":0")
 	extendKind  = scriptKind(scripts.Extend, confirms, ":1", ":0")
 	lookKind    = scriptKind(scripts.Look, confirms, "", "$-1")
@@ -56,6 +58,13 @@ func (k *kind) request(writes bool, args ...string) *request {
 func (r *request) about(e *entry, ttl time.Duration) *request {
 	r.of, r.ttl = e, ttl
 	return r
+}
+
+// inFull is a copy that sends the text of its script, for a server that does not know it.
+func (r *request) inFull() *request {
+	full := *r
+	full.Text, full.Background = true, true
+	return &full
 }
 
 // setRequest is the plain acquire. Every other client of the algorithm that
@@ -109,7 +118,9 @@ const noExpiry = -time.Millisecond
 // for it in db. An empty db tells nobody: after a failed try, where a crowd would only
 // split the next vote, and when the lock passes to a caller in this process.
 func releaseRequest(key, token, db string) *request {
-	return releaseKind.request(false, "1", key, token, db)
+	r := releaseKind.request(false, "1", key, token, db)
+	r.token = token
+	return r
 }
 
 // lookRequest asks what stands at the key. If that is touch, it is written again:

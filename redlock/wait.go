@@ -138,18 +138,18 @@ func (l *line) wakeLocked() {
 // times a second with it, and 210 times if each release tells all of them.
 const maxPasses = 4
 
-// passOn is called before key is released, and reports whether it goes to the next
-// caller here without a word to the other processes that wait: each of them would ask,
-// in vain. If that caller gives up before it asks, they ask after their usual pause.
-func (ls *lines) passOn(key string) bool {
+// passOn is called before key is released, and reports whether a caller here wants it. If
+// quiet, it goes to that caller without a word to the other processes that wait: each of them
+// would ask, in vain. If the caller gives up before it asks, they ask after their usual pause.
+func (ls *lines) passOn(key string) (wanted, quiet bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := ls.byKey[key]
 	if l == nil || l.others == 0 || len(l.head) > 0 || ls.nodes.open.Err() != nil {
-		return false
+		return l != nil, false
 	}
 	l.passes++
-	return l.passes <= maxPasses
+	return true, l.passes <= maxPasses
 }
 
 // wakeNext wakes who is next in this process: the releases of the key are on their way,

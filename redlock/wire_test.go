@@ -27,8 +27,8 @@ var wireConfig = redlock.Config{KeyPrefix: "lock:", Owner: "billing-1", TTL: 30 
 
 // scriptTexts are the scripts in the order in which a node is given them.
 var scriptTexts = []struct{ name, text string }{
-	{"acquire", scripts.Acquire}, {"admit", scripts.Admit}, {"confirm", scripts.Confirm}, {"extend", scripts.Extend},
-	{"look", scripts.Look}, {"release", scripts.Release},
+	{"acquire", scripts.Acquire}, {"admit", scripts.Admit}, {"batch", scripts.Batch}, {"confirm", scripts.Confirm},
+	{"extend", scripts.Extend}, {"look", scripts.Look}, {"release", scripts.Release},
 }
 
 func TestWhatGoesOverTheWireIsWhatTheGoldenFileHolds(t *testing.T) {

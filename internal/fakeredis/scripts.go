@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"crypto/sha1" //nolint:gosec // Redis names scripts by it
 	"encoding/hex"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -92,6 +93,8 @@ func newInterpreter() *interpreter {
 // remember notes which scripts the node has.
 func (n *Node) remember(name string, args []string) {
 	switch {
+	case name == "EVAL" && len(args) > 0:
+		n.loaded[digest(args[0])] = true
 	case name != "SCRIPT" || len(args) == 0:
 	case strings.EqualFold(args[0], "LOAD") && len(args) == 2:
 		n.loaded[digest(args[1])] = true
@@ -116,10 +119,10 @@ func loadOwn(peer *server.Peer, args []string) bool {
 
 // runOwn runs one of the library's scripts, and reports whether it is one.
 func (n *Node) runOwn(peer *server.Peer, name string, args []string) bool {
-	if len(args) < 3 || args[1] != "1" && args[1] != "2" {
+	if len(args) < 3 {
 		return false
 	}
-	keys := int(args[1][0] - '0')
+	keys, _ := strconv.Atoi(args[1])
 	sum := args[0]
 	if name == "EVAL" {
 		sum = digest(sum)

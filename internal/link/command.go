@@ -1,6 +1,9 @@
 package link
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Command is one request on its way to a server.
 type Command interface {
@@ -28,8 +31,16 @@ type Request struct {
 
 // Encode makes r a command: args are all of it, or of a script what follows its text.
 func (r *Request) Encode(script int, args ...string) {
-	r.Script, r.elements, r.body = script, len(args), appendArgs(r.short[:0], args...)
+	size := 0
+	for _, arg := range args {
+		size += len("$00\r\n\r\n") + len(arg)
+	}
+	r.Script, r.elements, r.body = script, len(args), appendArgs(slices.Grow(r.short[:0], size), args...)
 }
+
+// TooLong reports whether r, with the text of a script, may not fit the buffer that
+// carries commands to a user's client.
+func (r *Request) TooLong() bool { return len(r.body) > maxReply*3/4 }
 
 // Result is what became of a command.
 type Result struct {

@@ -11,6 +11,8 @@ var (
 	Acquire string
 	//go:embed admit.lua
 	Admit string
+	//go:embed batch.lua
+	Batch string
 	//go:embed confirm.lua
 	Confirm string
 	//go:embed extend.lua
@@ -22,4 +24,4 @@ var (
 )
 
 // All are the scripts as a link numbers them, from 1 on.
-var All = []string{Acquire, Admit, Confirm, Extend, Look, Release}
+var All = []string{Acquire, Admit, Batch, Confirm, Extend, Look, Release}

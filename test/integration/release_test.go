@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-multierror"
+	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/proxy"
 	"github.com/redlock-go/redlock/test/servers"
@@ -32,6 +34,27 @@ func TestUnlockDeletesOurKeyAndNoOther(t *testing.T) {
 		}
 		q.want(t, lock.Resource(), left...)
 	}
+}
+
+func TestEveryKindOfServerReleasesABatchOfOurKeysAndNoOther(t *testing.T) {
+	shows(t, "R1")
+	onEachKind(t, func(t *testing.T, q *quorum) {
+		client := redis.NewClient(&redis.Options{Addr: q.nodes[0].String()})
+		defer client.Close()
+		var keys []string
+		for _, value := range []string{"ours", "ours too", "ours\x1f7"} {
+			keys = append(keys, q.resource(t))
+			q.put(t, keys[len(keys)-1], value, time.Minute, 0)
+		}
+		digits, err := client.Eval(t.Context(), scripts.Batch, append(keys, q.resource(t)),
+			"ours", "ours", "ours", "ours", "0").Text()
+		if must(t, err); digits != "1010" {
+			t.Errorf("got %q", digits)
+		}
+		q.wantFree(t, keys[0])
+		q.want(t, keys[1], "ours too", "", "")
+		q.wantFree(t, keys[2])
+	})
 }
 
 func TestUnlockReachesANodeThatDidNotAnswerTheAcquire(t *testing.T) {

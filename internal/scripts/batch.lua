@@ -1,0 +1,24 @@
+-- Does what release.lua does, for several keys. It reads them all before it writes, so
+-- that an error changes nothing.
+-- KEYS the keys of the resources
+-- ARGV the token for each key, and then the number of the database
+-- Returns one digit for each key: 1 if it was deleted, else 0.
+local call, try, keys, tokens = redis.call, redis.pcall, KEYS, ARGV
+local digits, ours, count = {}, {}, 0
+for i = 1, #keys do
+  local value, token = call('GET', keys[i]) or '', tokens[i]
+  if value == token or string.sub(value, 1, #token + 1) == token .. '\31' then
+    count = count + 1
+    digits[i], ours[count] = '1', keys[i]
+  else
+    digits[i] = '0'
+  end
+end
+if count > 0 then
+  call('DEL', unpack(ours))
+end
+local channel = 'redlock:released:' .. ARGV[#ARGV] .. ':'
+for i = 1, count do
+  try('PUBLISH', channel .. ours[i], '')
+end
+return table.concat(digits)
