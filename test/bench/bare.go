@@ -52,7 +52,7 @@ func (b *bare) connect(server int, addr, resource string) error {
 		return err
 	}
 	b.conns = append(b.conns, conn)
-	b.acquire, b.release = encodePair(resource, digest)
+	b.acquire, b.release = encodePairs(digest, resource)
 	go func() {
 		for replies.Scan() {
 			b.lines <- line{server: server, text: replies.Text()}

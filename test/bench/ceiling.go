@@ -17,12 +17,20 @@ import (
 // Ceiling is how many pairs of commands a second the servers answer where a client does
 // nothing but write them, encoded beforehand, and count the replies: so many in flight,
 // an acquire and its release in turn, on all servers at once.
-func (q *Quorum) Ceiling(tb testing.TB, inFlight int, d time.Duration) float64 {
+// Each script releases batch keys; inFlight is a multiple of it.
+func (q *Quorum) Ceiling(tb testing.TB, inFlight, batch int, d time.Duration) float64 {
 	tb.Helper()
+	digest, lines := q.load(tb, scripts.Release), inFlight
+	if batch > 1 {
+		digest, lines = q.load(tb, scripts.Batch), 2*inFlight/batch
+	}
 	var acquires, releases []byte
-	digest := q.load(tb, scripts.Release)
-	for i := range inFlight {
-		acquire, release := encodePair(fmt.Sprint("ceiling-", i), digest)
+	for i := range inFlight / batch {
+		var keys []string
+		for k := range batch {
+			keys = append(keys, fmt.Sprint("ceiling-", i*batch+k))
+		}
+		acquire, release := encodePairs(digest, keys...)
 		acquires, releases = append(acquires, acquire...), append(releases, release...)
 	}
 	var work sync.WaitGroup
@@ -31,7 +39,7 @@ func (q *Quorum) Ceiling(tb testing.TB, inFlight int, d time.Duration) float64 {
 		conn, replies := dial(tb, s.Addr), make([]byte, 64<<10)
 		work.Go(func() {
 			for ; time.Since(begun) < d; pairs[i] += inFlight {
-				err := cmp.Or(exchange(conn, acquires, inFlight, replies), exchange(conn, releases, inFlight, replies))
+				err := cmp.Or(exchange(conn, acquires, inFlight, replies), exchange(conn, releases, lines, replies))
 				if err != nil {
 					tb.Error(err)
 					return
@@ -74,10 +82,14 @@ func (q *Quorum) load(tb testing.TB, script string) (digest string) {
 	return digest
 }
 
-// encodePair is what the library sends for a lock and its release.
-func encodePair(key, digest string) (acquire, release []byte) {
-	token := fmt.Sprintf("%032x@somebody:1234", rand.Uint64())
-	return encode("SET", key, token, "NX", "PX", "10000"), encode("EVALSHA", digest, "1", key, token, "0")
+// encodePairs is what the library sends for locks, and the one script that releases them.
+func encodePairs(digest string, keys ...string) (acquires, release []byte) {
+	args := append([]string{"EVALSHA", digest, fmt.Sprint(len(keys))}, keys...)
+	for _, key := range keys {
+		token := fmt.Sprintf("%032x@somebody:1234", rand.Uint64())
+		acquires, args = append(acquires, encode("SET", key, token, "NX", "PX", "10000")...), append(args, token)
+	}
+	return acquires, encode(append(args, "0")...)
 }
 
 func encode(args ...string) []byte {

@@ -60,18 +60,22 @@ func (r Rounds) Alternate(tb testing.TB, all ...Contestant) []Turns {
 type Comparison struct {
 	Redlock, FanOut, Rueidislock Turns
 	Redsync                      Turns   // in its better mode
-	Ceiling                      float64 // pairs a second
+	Ceiling                      float64 // pairs a second, with a script for each release
+	BatchedCeiling               float64 // with one for 64 releases
 }
 
 // Compare starts servers, and has all contestants and the ceiling take turns on them.
 func (r Rounds) Compare(tb testing.TB) Comparison {
 	tb.Helper()
 	q := Start(tb, r.Callers)
-	var ceilings []float64
-	r.after = func() { ceilings = append(ceilings, q.Ceiling(tb, r.Callers, r.Turn)) }
+	var ceilings, batched []float64
+	r.after = func() {
+		ceilings = append(ceilings, q.Ceiling(tb, r.Callers, 1, r.Turn))
+		batched = append(batched, q.Ceiling(tb, r.Callers, min(r.Callers, 64), r.Turn))
+	}
 	turns := r.Alternate(tb, q.Redlock(), q.FanOut(tb), q.Rueidislock(tb), q.Redsync(), q.RedsyncFailFast())
 	better := slices.MaxFunc(turns[3:], func(a, b Turns) int { return cmp.Compare(a.PerSecond(), b.PerSecond()) })
-	return Comparison{turns[0], turns[1], turns[2], better, Median(ceilings)}
+	return Comparison{turns[0], turns[1], turns[2], better, Median(ceilings), Median(batched)}
 }
 
 // Contests gives each of the named contenders its turn in each round. It returns the

@@ -2,7 +2,6 @@ package report
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -22,23 +21,22 @@ func plot(bars []bar) string {
 @media (prefers-color-scheme: dark) { text { fill: #ddd } rect { fill: #678 } .ours { fill: #e66 } }</style>
 `, height*(len(bars)+len(crowds)+1))
 	y, group := 0, ""
-	for i, one := range bars {
+	most := make(map[string]float64) // by group
+	for _, one := range bars {
+		most[one.group] = max(most[one.group], one.perSecond)
+	}
+	for _, one := range bars {
 		if one.group != group {
 			group = one.group
 			y += height
 			fmt.Fprintf(svg, "<text x=\"4\" y=\"%d\" font-weight=\"bold\">%s</text>\n", y, group)
 		}
-		end := slices.IndexFunc(bars[i:], func(other bar) bool { return other.group != group })
-		if end < 0 {
-			end = len(bars) - i
-		}
-		most := bars[i+end-1].perSecond // the ceiling is the last one
 		class := ""
 		if one.name == "redlock" {
 			class = ` class="ours"`
 		}
 		y += height
-		length := min(1, one.perSecond/most) * width
+		length := one.perSecond / most[group] * width
 		fmt.Fprintf(svg, `<text x="150" y="%d" text-anchor="end">%s</text>`, y, one.name)
 		fmt.Fprintf(svg, `<rect%s x="158" y="%d" width="%.0f" height="12"/>`, class, y-10, length)
 		fmt.Fprintf(svg, "<text x=\"%.0f\" y=\"%d\">%.0f</text>\n", 164+length, y, one.perSecond)

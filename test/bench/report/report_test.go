@@ -111,7 +111,8 @@ func besidePeers(b *testing.B, summary, speeds *table) (bars []bar) {
 				bars = append(bars, bar{group, name, turns.PerSecond()})
 			}
 			speeds.add("*ceiling*", "%.0f |", c.Ceiling)
-			bars = append(bars, bar{group, "ceiling", c.Ceiling})
+			speeds.add("*ceiling with batches*", "%.0f |", c.BatchedCeiling)
+			bars = append(bars, bar{group, "ceiling", c.Ceiling}, bar{group, "ceiling with batches", c.BatchedCeiling})
 		})
 	}
 	return bars
