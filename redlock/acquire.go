@@ -124,7 +124,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lo
 		// It was acquired with a TTL, so that a holder that dies half-way leaves nothing
 		// behind for good. If a node grants late, the next confirmation removes its TTL.
 		l.entry.expires.Store(0)
-		b = m.ask(extendRequest(l.entry, noExpiry))
+		b = m.ask(extendRequest(l.entry, persist))
 		if b.wait(ctx, timeout, judged).verdict() != won {
 			err = b.error(ctx, "lock", l.Resource(), ErrNoQuorum)
 		}
@@ -184,20 +184,20 @@ func (m *Manager) lock(ctx context.Context, o *lockOptions) (*Lock, error) {
 		return m.keepAsking(ctx, o, l)
 	}
 	o.waited = len(l.head) == 0
-	var failure error
+	var gaveUp error
 	select {
-	case failure = <-l.head:
-		defer func() { l.head <- failure }()
+	case gaveUp = <-l.head:
+		defer func() { l.head <- gaveUp }()
 	case <-ctx.Done():
 	case <-m.open.Done():
 	}
-	if failure != nil && time.Since(o.begun) >= patience {
-		return nil, failure
+	if gaveUp != nil && time.Since(o.begun) >= patience {
+		return nil, gaveUp
 	}
-	failure = nil
+	gaveUp = nil
 	lock, err := m.keepAsking(ctx, o, l)
 	if errors.Is(err, ErrNoQuorum) && ctx.Err() == nil {
-		failure = err
+		gaveUp = err
 	}
 	return lock, err
 }

@@ -18,13 +18,13 @@ import (
 // its caller has gone are counted all the same.
 type ballot struct {
 	count
-	*nodes
+	*nodeSet
 	seats []command  // by node
 	few   [5]command // they are here where that is enough, and cost no allocation
 }
 
-// nodes holds a manager's nodes and what their ballots share. Close cancels open.
-type nodes struct {
+// nodeSet holds a manager's nodes and what their ballots share. Close cancels open.
+type nodeSet struct {
 	all      []*node
 	open     context.Context
 	sleepers sync.Pool   // of *sleeper
@@ -32,8 +32,8 @@ type nodes struct {
 }
 
 // newBallot has a seat for each node, and no request yet.
-func (ns *nodes) newBallot() *ballot {
-	b := &ballot{nodes: ns, count: count{tally: tally{total: len(ns.all)}}}
+func (ns *nodeSet) newBallot() *ballot {
+	b := &ballot{nodeSet: ns, count: count{tally: tally{total: len(ns.all)}}}
 	b.seats = perNode(ns.all, b.few[:])
 	for i, n := range ns.all {
 		b.seats[i].node, b.seats[i].count = n, &b.count
@@ -45,7 +45,7 @@ func (ns *nodes) newBallot() *ballot {
 func perNode[T any](all []*node, few []T) []T { return slices.Grow(few[:0], len(all))[:len(all)] }
 
 // prepare makes a question to all nodes, in the request that each one needs for it.
-func (ns *nodes) prepare(requestFor func(*node) *request) *ballot {
+func (ns *nodeSet) prepare(requestFor func(*node) *request) *ballot {
 	b := ns.newBallot()
 	for i, n := range ns.all {
 		b.seats[i].request = requestFor(n)
@@ -64,7 +64,9 @@ func (b *ballot) send() *ballot {
 }
 
 // ask sends one request to all nodes.
-func (ns *nodes) ask(r *request) *ballot { return ns.prepare(func(*node) *request { return r }).send() }
+func (ns *nodeSet) ask(r *request) *ballot {
+	return ns.prepare(func(*node) *request { return r }).send()
+}
 
 // cast counts a node's vote, if it has none yet.
 func (b *ballot) cast(node int, f *finding) {

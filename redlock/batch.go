@@ -43,12 +43,12 @@ func (q *batcher) send(b *ballot) {
 	q.waiting = make([]*ballot, 0, mostBatch)
 	q.mu.Unlock()
 	for some := range slices.Chunk(all, mostBatch) {
-		b.nodes.sendBatch(some)
+		b.sendBatch(some)
 	}
 }
 
 // sendBatch sends the releases of the ballots to all nodes.
-func (ns *nodes) sendBatch(ballots []*ballot) {
+func (ns *nodeSet) sendBatch(ballots []*ballot) {
 	var r *request // one for all nodes, but where their databases differ
 	batches := make([]batch, len(ns.all))
 	for i, n := range ns.all {

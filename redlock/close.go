@@ -55,14 +55,14 @@ func (m *Manager) Close(ctx context.Context) error {
 		}
 	}
 	m.leave() // for the open manager
-	returned := within(ctx, func() { <-m.empty })
+	returned := returnsInTime(ctx, func() { <-m.empty })
 	var unsettled []string
 	for _, n := range m.all {
 		if !n.awaitSettled(ctx) {
 			unsettled = append(unsettled, n.name)
 		}
 	}
-	joined := within(ctx, func() {
+	joined := returnsInTime(ctx, func() {
 		var links sync.WaitGroup // which may start tasks until they are closed
 		for _, n := range m.all {
 			links.Go(n.close)
@@ -80,9 +80,9 @@ func (m *Manager) Close(ctx context.Context) error {
 	return nil
 }
 
-// within runs f, and reports whether it returned before ctx had ended and a little
+// returnsInTime runs f, and reports whether it returned before ctx had ended and a little
 // more. All that f waits for ends by itself, but for code of the user's.
-func within(ctx context.Context, f func()) bool {
+func returnsInTime(ctx context.Context, f func()) bool {
 	done := make(chan struct{})
 	go func() {
 		f()

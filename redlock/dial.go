@@ -18,7 +18,7 @@ import (
 )
 
 // addNodes makes the nodes of a manager. They connect with the first command.
-func (ns *nodes) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) {
+func (ns *nodeSet) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) {
 	ns.mu = new(link.Mutex) // a pointer, so that printing a Manager does not read it
 	names, shared := nodeNames(cfg.Nodes), new(sync.Map)
 	for i := range cfg.Nodes {

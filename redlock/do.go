@@ -23,7 +23,7 @@ func (m *Manager) Do(
 		return configErrorf("fn", "expected what runs while the lock is held, got nil")
 	}
 	var options *lockOptions
-	lock, err := m.Lock(ctx, resource, with(opts, func(o *lockOptions) {
+	lock, err := m.Lock(ctx, resource, appendOption(opts, func(o *lockOptions) {
 		o.renew = o.renew || !o.noExpiry
 		options = o
 	})...)

@@ -143,11 +143,11 @@ func (e *NodeError) Unwrap() error { return e.Err }
 // oneLine joins errors, for a log. Some repeat what a server or a user's code says,
 // on several lines.
 func oneLine(errs []error) string {
-	lines := make([]string, len(errs))
+	texts := make([]string, len(errs))
 	for i, err := range errs {
-		lines[i] = strings.Join(strings.FieldsFunc(err.Error(), unicode.IsControl), " ")
+		texts[i] = strings.Join(strings.FieldsFunc(err.Error(), unicode.IsControl), " ")
 	}
-	return strings.Join(lines, "; ")
+	return strings.Join(texts, "; ")
 }
 
 // plain is the text of an error that stands inside another one of this library.

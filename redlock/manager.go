@@ -26,7 +26,7 @@ import (
 // every other error also matches that of ctx, if ctx had ended. Exceptions are
 // Close, and what the fn of Do returns.
 type Manager struct {
-	nodes
+	nodeSet
 	cfg    *Config // a pointer, so that no way of printing a Manager follows it
 	log    *slog.Logger
 	events *events // for the hooks
@@ -89,7 +89,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	}
 	m.open, m.shut = context.WithCancel(context.Background())
 	m.addNodes(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
-	m.events.tasks, m.lines = &m.tasks, lines{nodes: &m.nodes, byKey: make(map[string]*line)}
+	m.events.tasks, m.lines = &m.tasks, lines{nodes: &m.nodeSet, byKey: make(map[string]*line)}
 	if n := len(m.all); n%2 == 0 {
 		m.log.Warn(fmt.Sprintf("redlock: %d nodes tolerate no more failures than %d would; an odd number is better", n, n-1))
 	}

@@ -151,7 +151,7 @@ func (n *node) noteLocked(c *command) (known *finding) {
 	}
 	switch ours := &q.of.claims[n.index]; q.does {
 	case confirms:
-		if q.ttl == noExpiry && ours.phase != held { // a key that an earlier use of the token has left must expire
+		if q.ttl == persist && ours.phase != held { // a key that an earlier use of the token has left must expire
 			return bare[refused]
 		}
 		return nil

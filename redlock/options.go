@@ -13,8 +13,10 @@ type lockSetting func(*lockOptions)
 
 func (f lockSetting) lockOption(o *lockOptions) { f(o) }
 
-// with adds what a call asks for by itself, behind the options of its caller.
-func with(opts []LockOption, own lockSetting) []LockOption { return append(slices.Clip(opts), own) }
+// appendOption adds what a call asks for by itself, behind the options of its caller.
+func appendOption(opts []LockOption, own lockSetting) []LockOption {
+	return append(slices.Clip(opts), own)
+}
 
 // lockOptions are what one acquisition asks for.
 type lockOptions struct {

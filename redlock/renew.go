@@ -54,7 +54,7 @@ func (l *Lock) onDue() {
 func (l *Lock) renew() {
 	start, r := time.Now(), extendRequest(l.entry, l.ttl)
 	if l.entry.noExpiry {
-		r = extendRequest(l.entry, noExpiry) // which a node that got its key back, with a TTL, may need
+		r = extendRequest(l.entry, persist) // which a node that got its key back, with a TTL, may need
 	}
 	r.Background = true
 	b := l.m.ask(r)

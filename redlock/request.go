@@ -107,12 +107,12 @@ func admitRequest(ttl time.Duration) *request {
 }
 
 // extendRequest makes the key last for ttl, if it holds the token; 0 only asks, and
-// noExpiry takes the expiry off.
+// persist takes the expiry off.
 func extendRequest(e *entry, ttl time.Duration) *request {
 	return extendKind.request(ttl != 0, "1", e.key, e.token.text(), milliseconds(ttl)).about(e, ttl)
 }
 
-const noExpiry = -time.Millisecond
+const persist = -time.Millisecond
 
 // releaseRequest deletes the key, if it holds the token, and tells those who listen
 // for it in db. An empty db tells nobody: after a failed try, where a crowd would only

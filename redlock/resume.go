@@ -22,7 +22,7 @@ import (
 // [ErrNoQuorum] where missing answers could change that; [ErrAlreadyHeld] while
 // this manager holds the lock; [ErrClosed]; or it is a *ConfigError.
 func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...LockOption) (*Lock, error) {
-	return m.take(ctx, "resume", resource, with(opts, func(o *lockOptions) {
+	return m.take(ctx, "resume", resource, appendOption(opts, func(o *lockOptions) {
 		o.want(o.token == "", "token", "expected as an argument of Resume alone, got WithToken too")
 		o.want(!o.noExpiry, "WithNoExpiry",
 			"expected to be left out of Resume, but it is used: the nodes know whether the lock expires")

@@ -8,7 +8,7 @@ import (
 
 // lines are the callers of a manager that wait for a lock, by its key.
 type lines struct {
-	nodes *nodes
+	nodes *nodeSet
 	mu    sync.Mutex       // no other is taken under it but that of the nodes
 	byKey map[string]*line // guarded by mu, as are the lines
 }
