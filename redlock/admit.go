@@ -17,10 +17,11 @@ import (
 // time asks: that of the node's link.
 type standing struct {
 	*node
-	servers *sync.Map // the nodes that are connected, by the run_id of their servers
-	log     *slog.Logger
-	events  *events
-	once    sync.Once // of the warning that it does not tell its run_id
+	servers      *sync.Map // the nodes that are connected, by the run_id of their servers
+	log          *slog.Logger
+	events       *events
+	trialRequest *request  // nil: the node gets no batches
+	once         sync.Once // of the warning that it does not tell its run_id
 
 	cause error     // why it does not vote; nil: it does
 	since time.Time // when that began; zero: it was never told
@@ -51,6 +52,13 @@ func (s *standing) Admit(server *link.Server, ask func([][]string) ([]link.Reply
 			return err
 		}
 	}
+	trial := &command{node: s.node}
+	if server.Mode == "standalone" && server.RunID != "" { // else it may be a proxy in front of several
+		trial.request = s.trialRequest
+	}
+	s.mu.Lock()
+	s.trial = trial
+	s.mu.Unlock()
 	if server.RunID == "" {
 		s.once.Do(func() {
 			s.log.Warn("redlock: the server does not tell its run_id; two nodes that are one server cannot be found",

@@ -29,6 +29,7 @@ type nodeSet struct {
 	open     context.Context
 	sleepers sync.Pool   // of *sleeper
 	mu       *link.Mutex // guards their links, all claims and all ballots
+	gathered []*ballot   // releases that wait for a batch; guarded by mu
 }
 
 // newBallot has a seat for each node, and no request yet.
@@ -57,10 +58,19 @@ func (ns *nodeSet) prepare(requestFor func(*node) *request) *ballot {
 func (b *ballot) send() *ballot {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.sendLocked()
+	return b
+}
+
+// sendLocked keeps the order of the commands for one key: a release that came late could
+// delete the key of the next lock with that token.
+func (b *ballot) sendLocked() {
+	if b.overtakesLocked(b.seats[0].request) {
+		b.sendGatheredLocked()
+	}
 	for i, n := range b.all {
 		n.sendLocked(&b.seats[i])
 	}
-	return b
 }
 
 // ask sends one request to all nodes.

@@ -2,136 +2,128 @@ package redlock
 
 import (
 	"bytes"
-	"errors"
-	"runtime"
 	"slices"
 	"strconv"
-	"sync"
-	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
 )
 
+// batch is one script to one node, in place of the releases of several Unlocks. That
+// gives 64 callers a tenth more locks a second, and 1,024 a quarter more. Each release
+// keeps its own claim and its own vote.
+type batch struct {
+	node    *node
+	request *request
+	ballots []*ballot
+}
+
 const (
-	busyCalls  = 16               // a manager with more calls in progress gathers its releases
-	leastBatch = 3                // fewer releases cost a server less one by one
-	mostBatch  = 64               // so many hold a server up for about 0.1 ms
-	batchPause = 10 * time.Second // a node gets no batch for so long after one has left a key
+	minBatch = 3  // fewer releases cost a server less one by one
+	maxBatch = 64 // 64 block a server for about 0.1 ms
 )
 
-// batcher gathers the releases of callers that unlock at the same moment, and sends them
-// as one script. That gives 64 callers a tenth more locks a second, and 1,024 a quarter
-// more. Each release keeps its own claims and its own ballot.
-type batcher struct {
-	mu      sync.Mutex // no other is taken under it
-	waiting []*ballot  // guarded by mu
-}
-
-// send has the release in b sent soon. The first caller yields once, so that others can
-// add theirs, and then sends for all.
-func (q *batcher) send(b *ballot) {
-	q.mu.Lock()
-	q.waiting = append(q.waiting, b)
-	first := len(q.waiting) == 1
-	q.mu.Unlock()
-	if !first {
-		return
-	}
-	runtime.Gosched()
-	q.mu.Lock()
-	all := q.waiting
-	q.waiting = make([]*ballot, 0, mostBatch)
-	q.mu.Unlock()
-	for some := range slices.Chunk(all, mostBatch) {
-		b.sendBatch(some)
-	}
-}
-
-// sendBatch sends the releases of the ballots to all nodes.
-func (ns *nodeSet) sendBatch(ballots []*ballot) {
-	var r *request // one for all nodes, but where their databases differ
-	batches := make([]batch, len(ns.all))
-	for i, n := range ns.all {
-		if len(ballots) >= leastBatch && (i == 0 || n.db != ns.all[i-1].db) {
-			r = batchRequest(ballots, n.db)
+// gather keeps the release in b for a batch if most links are about to write: it would wait
+// for that write anyway. The first link that writes sends the batch.
+func (b *ballot) gather() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	writing := 0
+	for _, n := range b.all {
+		if n.link.WillWriteLocked() {
+			writing++
 		}
-		batches[i] = batch{n, r, ballots}
 	}
+	if writing < majority(len(b.all)) {
+		b.sendLocked()
+	} else if b.gathered = append(b.gathered, b); len(b.gathered) == maxBatch {
+		b.sendGatheredLocked()
+	}
+}
+
+// overtakesLocked reports whether r may be about a key whose release is still gathered.
+func (ns *nodeSet) overtakesLocked(r *request) bool {
+	return r.of == nil || slices.ContainsFunc(ns.gathered, func(b *ballot) bool { return b.entry().key == r.of.key })
+}
+
+func (b *ballot) entry() *entry { return b.seats[0].request.of }
+
+// sendGathered is for an Unlock that has given up: the links that were about to write may
+// have stalled or ended.
+func (ns *nodeSet) sendGathered() {
 	ns.mu.Lock()
 	defer ns.mu.Unlock()
-	for i := range batches {
-		batches[i].sendLocked()
+	ns.sendGatheredLocked()
+}
+
+// sendGatheredLocked sends the releases as a batch, or one by one to a node that cannot take it.
+func (ns *nodeSet) sendGatheredLocked() {
+	ballots := slices.Clone(ns.gathered)
+	ns.gathered = slices.Delete(ns.gathered, 0, len(ballots))
+	var r *request // shared by nodes with the same database
+	db := ""
+	for i, n := range ns.all {
+		alreadyGone := func(b *ballot) bool { return b.entry().claims[i].phase == gone }
+		if len(ballots) < minBatch || slices.ContainsFunc(ballots, alreadyGone) || !n.takesBatchesLocked() {
+			for _, b := range ballots {
+				b.seats[i].request.Background = true
+				n.sendLocked(&b.seats[i])
+			}
+			continue
+		}
+		if db != n.db {
+			r, db = batchRequest(ballots, n.db), n.db
+		}
+		for _, b := range ballots {
+			n.noteLocked(&b.seats[i])
+		}
+		c := &batch{n, r, ballots}
+		if err := n.link.SendLocked(c); err != nil {
+			c.Done(&link.Result{Err: err})
+		}
 	}
 }
 
 // batchRequest joins the releases of the ballots.
 func batchRequest(ballots []*ballot, db string) *request {
-	args := append(make([]string, 0, 2*mostBatch+2), strconv.Itoa(len(ballots)))
+	args := append(make([]string, 0, 2*maxBatch+2), strconv.Itoa(len(ballots)))
 	for _, b := range ballots {
-		args = append(args, b.seats[0].request.of.key)
+		args = append(args, b.entry().key)
 	}
 	for _, b := range ballots {
 		args = append(args, b.seats[0].request.token)
 	}
-	return batchKind.request(false, append(args, db)...)
+	r := batchKind.request(false, append(args, db)...)
+	r.Background = true
+	return r
 }
 
-// batch is one command to one node, in place of the releases of several ballots.
-type batch struct {
-	node    *node
-	request *request // nil: they are too few
-	ballots []*ballot
-}
-
-func (c *batch) release(b *ballot) *command { return &b.seats[c.node.index] }
-
-// sendLocked sends the batch, or its releases one by one if the node is not to get them all at once.
-func (c *batch) sendLocked() {
-	n := c.node
-	needless := func(b *ballot) bool { return c.release(b).request.of.claims[n.index].phase == gone }
-	failed := !n.batchFailed.IsZero()
-	if c.request == nil || c.request.TooLong() || slices.ContainsFunc(c.ballots, needless) ||
-		failed && time.Since(n.batchFailed) < batchPause {
-		for _, b := range c.ballots {
-			n.sendLocked(c.release(b))
-		}
-		return
+// takesBatchesLocked reports whether the server has passed the trial, and begins that on first use.
+func (n *node) takesBatchesLocked() bool {
+	if n.trial.request != nil && n.trial.count == nil {
+		n.trial.count = new(count)
+		n.sendLocked(n.trial)
 	}
-	if failed { // the server may have forgotten the script
-		c.request, n.batchFailed = c.request.inFull(), time.Time{}
-	}
-	for _, b := range c.ballots {
-		n.noteLocked(c.release(b))
-	}
-	if err := n.link.SendLocked(c); err != nil {
-		c.Done(&link.Result{Err: err})
-	}
+	return n.trial.found == bare[granted]
 }
 
 // Request is what a link sends.
 func (c *batch) Request() *link.Request { return &c.request.Request }
 
-// Done gives each release its part of the result. One that has not deleted its key is sent
-// again alone: another key may have failed the script, or a proxy may keep this one elsewhere.
+// Done gives each release its digit of the reply, or the error of the whole batch.
 func (c *batch) Done(r *link.Result) (fits bool) {
 	digits, part := r.Reply.Text, *r
 	answered := r.Reply.Kind == '$' && len(digits) == len(c.ballots) && len(bytes.Trim(digits, "01")) == 0
 	if fits = answered || r.Err != nil || r.Reply.Kind == '-'; !fits {
 		part = link.Result{Err: link.ErrOutOfStep, Lost: true}
 	}
+	if !answered { // a new trial also loads a script that the server has forgotten
+		c.node.trial = &command{node: c.node, request: c.node.trial.request}
+	}
 	for i, b := range c.ballots {
-		switch release := c.release(b); {
-		case part.Err != nil:
-			release.Done(&part)
-		case answered && digits[i] == '1':
+		if answered {
 			part.Reply = link.Reply{Kind: ':', Text: digits[i : i+1]} // as release.lua says it
-			release.Done(&part)
-		default:
-			c.node.batchFailed = time.Now()
-			if !c.node.sendTextLocked(release) {
-				release.Done(&link.Result{Err: errors.New("has not deleted the key yet")})
-			}
 		}
+		b.seats[c.node.index].Done(&part)
 	}
 	return fits
 }

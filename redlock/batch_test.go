@@ -1,158 +1,224 @@
 package redlock_test
 
 import (
-	"cmp"
+	"context"
 	"errors"
-	"fmt"
-	"runtime"
+	"net"
+	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/fakeredis"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// lockMany takes the resources 0 to 99.
-func (r *rig) lockMany(opts ...redlock.LockOption) (locks []*redlock.Lock) {
-	for i := range 100 {
+// batchRig is a rig whose manager's writes can be held up.
+type batchRig struct {
+	*rig
+	held atomic.Pointer[chan struct{}]
+}
+
+type heldConn struct {
+	net.Conn
+	rig *batchRig
+}
+
+func (c heldConn) Write(b []byte) (int, error) {
+	if held := c.rig.held.Load(); held != nil {
+		<-*held
+	}
+	return c.Conn.Write(b)
+}
+
+// holdWrites leaves each link with a command that is still to be written.
+func (r *batchRig) holdWrites() (resume func()) {
+	held := make(chan struct{})
+	r.held.Store(&held)
+	for range 2 {
+		go r.Ping(r.t.Context())
+		synctest.Wait()
+	}
+	return func() { close(held) }
+}
+
+// withBatches runs f on two nodes, in the databases 0 and 1, that have had their trial.
+func withBatches(t *testing.T, prepare func(*fakeredis.Node), f func(t *testing.T, r *batchRig)) {
+	t.Helper()
+	bubble(t, 2, redlock.Config{}, func(t *testing.T, plain *rig) {
+		r := &batchRig{rig: plain}
+		if prepare != nil {
+			each(r.nodes, prepare)
+		}
+		r.Manager = r.manager(r.config())
+		r.must(errors.Join(r.unlockAtOnce(r.lockMany())...))
+		f(t, r)
+	})
+}
+
+func (r *batchRig) config() redlock.Config {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := r.net.DialContext(ctx, network, address)
+		return heldConn{conn, r}, err
+	}
+	return redlock.Config{
+		TTL: time.Hour, Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: dial}, {Host: "10.0.0.2", DB: 1, Dialer: dial}},
+	}
+}
+
+// lockMany takes the resources 0 to 39.
+func (r *batchRig) lockMany(opts ...redlock.LockOption) (locks []*redlock.Lock) {
+	for i := range 40 {
 		locks = append(locks, r.mustLock(r.Manager, strconv.Itoa(i), opts...))
 	}
 	return locks
 }
 
-// unlockAtOnce returns the error of each Unlock. On one core the callers are sure to meet.
-func (r *rig) unlockAtOnce(locks []*redlock.Lock) []error {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	r.slowDown()
+// unlockAtOnce returns the error of each Unlock.
+func (r *batchRig) unlockAtOnce(locks []*redlock.Lock) []error {
+	return r.atOnce(locks, func(lock *redlock.Lock) error { return lock.Unlock(r.t.Context()) })
+}
+
+// atOnce calls f for all locks while no write ends, so that their releases are sure to meet.
+func (r *batchRig) atOnce(locks []*redlock.Lock, f func(*redlock.Lock) error) []error {
+	resume := r.holdWrites()
 	errs := make([]error, len(locks))
 	var callers sync.WaitGroup
 	for i, lock := range locks {
-		callers.Go(func() { errs[i] = lock.Unlock(r.t.Context()) })
+		callers.Go(func() { errs[i] = f(lock) })
 	}
+	passTime(trip)
+	resume()
 	callers.Wait()
-	passTime(2 * trip)
+	synctest.Wait()
 	return errs
 }
 
-// keysInBatch is 0 for any other command.
-func keysInBatch(c fakeredis.Command) (n int) {
-	if strings.HasPrefix(c.Name, "EVAL") && c.Args[1] != "1" && c.Args[1] != "2" {
-		n, _ = strconv.Atoi(c.Args[1])
-	}
-	return n
-}
+func isBatch(c fakeredis.Command) bool { return c.Name == "EVALSHA" && c.Args[1] == "40" }
 
-// batched counts the keys that a node was sent in batches.
-func batched(node *fakeredis.Node) (n int) {
-	for _, c := range node.Commands() {
-		n += keysInBatch(c)
-	}
-	return n
-}
-
-func TestReleasesAtTheSameMomentShareAScriptAndEachHasItsOwnResult(t *testing.T) {
-	test := func(t *testing.T, r *rig) {
-		locks := r.lockMany(redlock.WithFence())
-		for i := 0; i < len(locks); i += 2 {
-			each(r.nodes, func(node *fakeredis.Node) { node.Set(strconv.Itoa(i), "thief", 0) })
+func (r *batchRig) mustHaveBatch(want bool) {
+	r.t.Helper()
+	for i, node := range r.nodes {
+		if got := slices.ContainsFunc(node.Commands(), isBatch); got != want {
+			r.t.Errorf("node %d has executed a batch: %v", i, got)
 		}
+	}
+}
+
+func TestEachReleaseOfABatchHasItsOwnResult(t *testing.T) {
+	withBatches(t, nil, func(t *testing.T, r *batchRig) {
+		locks, node := r.lockMany(redlock.WithFence()), r.nodes[0]
+		node.Set("3", "thief", 0)
+		node.Do("DEL", "5", "7")
+		node.Do("LPUSH", "7", "data")
+		lost := map[int]error{3: redlock.ErrLost, 5: redlock.ErrLost, 7: redlock.ErrLost}
 		for i, err := range r.unlockAtOnce(locks) {
-			want, keys := error(nil), 0
-			if i%2 == 0 {
-				want, keys = redlock.ErrLost, 1
-			}
-			if r.mustHave(strconv.Itoa(i), keys); !errors.Is(err, want) {
+			if !errors.Is(err, lost[i]) {
 				t.Errorf("lock %d: got %v", i, err)
 			}
 		}
-		if n := batched(r.nodes[0]); n < 50 {
-			t.Errorf("%d keys came in batches", n)
+		if left := node.Keys(); !slices.Equal(left, []string{"3", "7", "redlock:{fence}"}) {
+			t.Errorf("%q are left", left)
 		}
-	}
-	bubble(t, 1, redlock.Config{}, test)
-	onClients(t, 1, test)
+		r.mustHaveBatch(true)
+	})
 }
 
 func TestABatchWakesTheWaitersInEachNodesDatabase(t *testing.T) {
-	cfg := redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", DB: 1}, {Host: "10.0.0.2", DB: 2}}}
-	bubble(t, 2, cfg, func(t *testing.T, r *rig) {
-		locks, other := r.lockMany(), r.manager(cfg)
+	withBatches(t, nil, func(t *testing.T, r *batchRig) {
+		locks, other := r.lockMany(), r.manager(r.config())
 		r.must(other.Ping(t.Context())) // a node is listened to once it is connected
-		for _, lock := range locks[:30] {
-			r.waitFor(other, lock.Resource())
-		}
+		won := r.waitFor(other, "9")
 		passTime(trip)
 		r.must(errors.Join(r.unlockAtOnce(locks)...))
-		if n := len(other.Held()); n != 30 || batched(r.nodes[1]) <= 70 {
-			t.Errorf("%d waiters have their lock, %d keys came in batches", n, batched(r.nodes[1]))
+		if passTime(trip); len(won) == 0 {
+			t.Error("the waiter still sleeps")
 		}
+		r.mustHaveBatch(true)
+	})
+}
+
+func TestNoCommandOvertakesAGatheredReleaseOfItsKey(t *testing.T) {
+	withBatches(t, nil, func(t *testing.T, r *batchRig) {
+		unlockAnd := func(next func(*redlock.Lock) error) error {
+			return r.atOnce([]*redlock.Lock{r.mustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
+				go lock.Unlock(t.Context())
+				passFor(trip / 2)
+				return next(lock)
+			})[0]
+		}
+		err := unlockAnd(func(old *redlock.Lock) error { _, err := r.Resume(t.Context(), "a", old.Token()); return err })
+		if !errors.Is(err, redlock.ErrNotHeld) {
+			t.Fatalf("Resume got %v", err)
+		}
+		r.must(unlockAnd(func(*redlock.Lock) error {
+			_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(1))
+			return err
+		}))
 	})
 }
 
 func TestABatchThatFailsLeavesNoKey(t *testing.T) {
-	for name, row := range map[string]struct {
-		reply func(keys int) string
-		want  error
-	}{
-		"one key fails it": {func(int) string { return "-NOPERM no right to one of the keys\r\n" }, nil},
-		"a proxy keeps the keys elsewhere": {
-			func(n int) string { return fmt.Sprintf("$%d\r\n%s\r\n", n, strings.Repeat("0", n)) }, nil,
-		},
-		"the reply is another command's": {func(int) string { return ":1\r\n" }, redlock.ErrNoQuorum},
-		"the reply is too short":         {func(int) string { return "$1\r\n1\r\n" }, redlock.ErrNoQuorum},
-		"the reply is broken":            {func(int) string { return "?" }, redlock.ErrNoQuorum},
-	} {
-		bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
-			var spoiled atomic.Bool
+	for _, reply := range []string{"-BUSY with a script\r\n", ":1\r\n", "$1\r\n1\r\n", "?"} {
+		withBatches(t, nil, func(t *testing.T, r *batchRig) {
+			locks := r.lockMany()
 			r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
-				if n := keysInBatch(c); n > 0 {
-					a.Reply = row.reply(n)
-					spoiled.Store(true)
+				if isBatch(c) {
+					a.Reply = reply
 				}
 				return a
 			})
-			if err := cmp.Or(r.unlockAtOnce(r.lockMany())...); !errors.Is(err, row.want) {
-				t.Errorf("%s: got %v", name, err)
-			}
+			err := r.unlockAtOnce(locks)[0]
 			passTime(5 * time.Second)
-			if left := r.nodes[0].Keys(); len(left) > 0 || !spoiled.Load() {
-				t.Errorf("%s: %v are left; there was a batch: %v", name, left, spoiled.Load())
+			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("%q: got %v, and %q are left", reply, err, left)
 			}
 		})
 	}
 }
 
-func TestANodeThatHasForgottenItsScriptsGetsBatchesAgainAfterAPause(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		getsBatches := func() bool {
-			before := batched(r.nodes[0])
+func TestWhatMaySpreadKeysOverServersGetsNoBatch(t *testing.T) {
+	for _, prepare := range []func(*fakeredis.Node){
+		func(node *fakeredis.Node) { node.Deny("info") },
+		func(node *fakeredis.Node) {
+			node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+				if c.Name == "EVALSHA" && c.Args[1] != "1" {
+					a.Reply = "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+				}
+				return a
+			})
+		},
+	} {
+		withBatches(t, prepare, func(_ *testing.T, r *batchRig) {
 			r.must(errors.Join(r.unlockAtOnce(r.lockMany())...))
-			return batched(r.nodes[0]) > before
-		}
-		r.connected()
+			r.mustHaveBatch(false)
+		})
+	}
+}
+
+func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
+	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		r.nodes[0].ScriptFlush()
-		if !getsBatches() || getsBatches() {
-			t.Error("there is no pause after the batch that failed")
+		for range 3 { // the batch that fails, the trial, and a batch again
+			r.must(errors.Join(r.unlockAtOnce(r.lockMany())...))
 		}
-		passTime(time.Minute)
-		for range 2 {
-			if !getsBatches() {
-				t.Error("it gets none after the pause")
-			}
+		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {
+			t.Error("the last releases came one by one")
 		}
 	})
 }
 
-func TestLongNamesAreReleasedAtOnceThroughAUsersClient(t *testing.T) {
-	onClients(t, 1, func(_ *testing.T, r *rig) {
-		var locks []*redlock.Lock
-		for i := range 100 {
-			locks = append(locks, r.mustLock(r.Manager, fmt.Sprintf("%01000d", i)))
+func TestCloseWaitsForAReleaseThatWasGatheredBehindAStalledWrite(t *testing.T) {
+	withBatches(t, nil, func(t *testing.T, r *batchRig) {
+		lock := r.mustLock(r.Manager, "a")
+		time.AfterFunc(time.Second/2, r.holdWrites())
+		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Errorf("got %v", err)
 		}
-		r.must(errors.Join(r.unlockAtOnce(locks)...))
+		r.must(r.Close(t.Context()))
+		r.mustHave("a", 0)
 	})
 }

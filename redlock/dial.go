@@ -26,13 +26,14 @@ func (ns *nodeSet) addNodes(cfg *Config, log *slog.Logger, tell *events, admitti
 		network, address, db := given.Place()
 		n := &node{
 			name: names[i], path: settings.AtIndex("nodes", i),
-			db: strconv.Itoa(db), replicated: given.Replicas > 0,
+			db: strconv.Itoa(db), replicated: given.Replicas > 0, trial: new(command),
 			mu: ns.mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
 		}
 		to := link.Config{
 			Network: network, Address: address, DB: given.DB, ClientName: given.ClientName,
 			Dial: dialerOf(&given), TLS: given.TLSFor, Credentials: credentialsOf(&given),
 			Client:         given.Client,
+			BeforeWrite:    ns.sendGatheredLocked,
 			Scripts:        scripts.All,
 			Replicas:       given.Replicas,
 			ReplicaTimeout: milliseconds(max(timeout*3/4, time.Millisecond)), // so that callers hear that they are missing
@@ -43,9 +44,11 @@ func (ns *nodeSet) addNodes(cfg *Config, log *slog.Logger, tell *events, admitti
 			n.sentinel = newSentinel(&given, n.path, to.Dial)
 			to.Network, to.Resolve, to.Watch = "tcp", n.sentinel.resolve, n.sentinel.watch
 		}
-		n.link = link.New(to, &standing{
-			node: n, servers: shared, log: log, events: tell, guard: cfg.RestartGuard, admitting: admitting,
-		}, ns.mu)
+		owner := &standing{node: n, servers: shared, log: log, events: tell, guard: cfg.RestartGuard, admitting: admitting}
+		if given.Client == nil { // the hooks of a user's client see each release by itself
+			owner.trialRequest = trialRequest(cfg.KeyPrefix)
+		}
+		n.link = link.New(to, owner, ns.mu)
 		ns.all = append(ns.all, n)
 	}
 }

@@ -33,7 +33,6 @@ type Manager struct {
 	lines  lines
 
 	schedule schedule
-	batcher  batcher
 
 	admitting atomic.Bool // see Admit
 	using     sync.Map    // see useAlone

@@ -23,8 +23,7 @@ type node struct {
 	ledger               // guarded by mu, as is all below
 	pause  time.Duration // before releases are repeated
 	due    time.Time     // when they are
-
-	batchFailed time.Time // when a batch has left a key; zero: the last one has not
+	trial  *command      // whether this server takes batches; without a request it gets none
 }
 
 // command is what a node is asked, and what it has found.
@@ -110,7 +109,9 @@ func (n *node) sendTextLocked(c *command) bool {
 	if q := c.request; q.Text || q.of != nil && q.does != confirms && c.number != q.of.claims[n.index].last {
 		return false
 	}
-	c.request = c.request.inFull()
+	full := *c.request
+	full.Text, full.Background = true, true
+	c.request = &full
 	return n.link.SendLocked(c) == nil
 }
 

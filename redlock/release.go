@@ -47,7 +47,7 @@ func (l *Lock) unlock(ctx context.Context) error {
 	if l.unlocked {
 		return ErrReleased
 	}
-	b := l.free()
+	b := l.free(true)
 	t := b.wait(context.Background(), l.m.nodeTimeout(l.ttl), decided)
 	l.m.lines.passed(l.entry.key, b)
 	switch t.verdict() {
@@ -57,6 +57,7 @@ func (l *Lock) unlock(ctx context.Context) error {
 	case beaten:
 		return b.error(ctx, "unlock", l.Resource(), ErrLost)
 	}
+	b.sendGathered()
 	return b.error(ctx, "unlock", l.Resource(), ErrNoQuorum)
 }
 
@@ -111,7 +112,7 @@ func (l *Lock) lose(cause error) {
 	}
 	l.m.tasks.Go(func() error {
 		defer l.m.leave()
-		l.free()
+		l.free(false)
 		l.m.log.Warn("redlock: lock is over", "resource", l.Resource(), "carry", l.carry, "error", cause)
 		l.tellLater(l.m.events.Lost, time.Time{}, cause)
 		return nil
@@ -125,17 +126,16 @@ func (l *Lock) giveBack() *ballot {
 		return nil
 	}
 	l.tellLater(l.m.events.Released, time.Time{}, nil)
-	return l.free()
+	return l.free(false)
 }
 
 // free releases the keys of a lock that is over, and then wakes the next caller in this
 // process: its question reaches every node behind the release.
-func (l *Lock) free() *ballot {
+func (l *Lock) free(mayGather bool) *ballot {
 	wanted, quiet := l.m.lines.passOn(l.entry.key)
-	b := l.release(quiet)
-	// A batch leaves a moment later, which must not let the next use of the key or token get ahead.
-	if l.m.inside.Load() > busyCalls && !wanted && !l.entry.token.chosen() {
-		l.m.batcher.send(b)
+	b := l.prepareRelease(quiet)
+	if mayGather && !wanted { // a line needs the number of listeners, which a batch does not tell
+		b.gather()
 	} else {
 		b.send()
 	}
@@ -143,10 +143,10 @@ func (l *Lock) free() *ballot {
 	return b
 }
 
-// release prepares the question that has every node delete the key that may have it.
-// Unless it is quiet, the nodes tell the processes that wait.
-func (l *Lock) release(quiet bool) *ballot {
-	var r *request // one for all nodes, but where their databases differ
+// prepareRelease makes a release for each node; the caller sends it. Unless it is quiet,
+// the nodes publish it to the processes that wait.
+func (l *Lock) prepareRelease(quiet bool) *ballot {
+	var r *request // shared by nodes with the same database
 	told := ""
 	return l.m.prepare(func(n *node) *request {
 		db := n.db

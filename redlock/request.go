@@ -11,8 +11,8 @@ import (
 )
 
 // request is a Redis command, encoded once for all nodes. A new one needs a kind and a
-// function here, a place in scripts.All if it is a script, and a case in request.read if
-// its reply is more than yes or no.
+// function here, a place in scripts.All if it is a script, and a case in finding.go if
+// its reply is more than yes or no. nodeSet.ask in ballot.go sends it.
 type request struct {
 	*kind
 	of    *entry        // whose claims it is for; nil: none
@@ -35,7 +35,7 @@ var (
 	pingKind    = &kind{0, confirms, "+PONG", ""}
 	acquireKind = scriptKind(scripts.Acquire, acquires, ":1", ":0")
 	admitKind   = scriptKind(scripts.Admit, confirms, ":1", ":0")
-	batchKind   = scriptKind(scripts.Batch, releases, "", "")
+	batchKind   = scriptKind(scripts.Batch, releases, "$00", "") // yes is the reply to trialRequest
 	confirmKind = scriptKind(scripts.Confirm, confirms, ":1", ":0")
 	extendKind  = scriptKind(scripts.Extend, confirms, ":1", ":0")
 	lookKind    = scriptKind(scripts.Look, confirms, "", "$-1")
@@ -58,13 +58,6 @@ func (k *kind) request(writes bool, args ...string) *request {
 func (r *request) about(e *entry, ttl time.Duration) *request {
 	r.of, r.ttl = e, ttl
 	return r
-}
-
-// inFull is a copy that sends the text of its script, for a server that does not know it.
-func (r *request) inFull() *request {
-	full := *r
-	full.Text, full.Background = true, true
-	return &full
 }
 
 // setRequest is the plain acquire. Every other client of the algorithm that
@@ -120,6 +113,15 @@ const persist = -time.Millisecond
 func releaseRequest(key, token, db string) *request {
 	r := releaseKind.request(false, "1", key, token, db)
 	r.token = token
+	return r
+}
+
+// trialRequest is a batch that deletes nothing, since no lock has its token. A service that
+// spreads keys over shards refuses it.
+func trialRequest(keyPrefix string) *request {
+	token := newToken("", new("trial")).text()
+	r := batchKind.request(false, "2", keyPrefix+"a", keyPrefix+"b", token, token, "0")
+	r.Background = true
 	return r
 }
 

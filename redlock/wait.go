@@ -138,9 +138,9 @@ func (l *line) wakeLocked() {
 // times a second with it, and 210 times if each release tells all of them.
 const maxPasses = 4
 
-// passOn is called before key is released, and reports whether a caller here wants it. If
-// quiet, it goes to that caller without a word to the other processes that wait: each of them
-// would ask, in vain. If the caller gives up before it asks, they ask after their usual pause.
+// passOn is called before key is released, and reports whether a caller here wants it.
+// quiet means that the release is not published: the other processes would ask in vain.
+// If that caller gives up before it asks, they ask after their usual pause.
 func (ls *lines) passOn(key string) (wanted, quiet bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

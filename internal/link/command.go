@@ -38,10 +38,6 @@ func (r *Request) Encode(script int, args ...string) {
 	r.Script, r.elements, r.body = script, len(args), appendArgs(slices.Grow(r.short[:0], size), args...)
 }
 
-// TooLong reports whether r, with the text of a script, may not fit the buffer that
-// carries commands to a user's client.
-func (r *Request) TooLong() bool { return len(r.body) > maxReply*3/4 }
-
 // Result is what became of a command.
 type Result struct {
 	Reply     Reply

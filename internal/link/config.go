@@ -26,6 +26,9 @@ type Config struct {
 
 	Client redis.UniversalClient // brought by the user, in place of all above; nil: none
 
+	// BeforeWrite may send commands that go out with that write. The [Mutex] is held.
+	BeforeWrite func()
+
 	Scripts        []string
 	Replicas       int    // that must have what a command has written
 	ReplicaTimeout string // that they are given for it, in milliseconds; 0 would block for ever

@@ -116,6 +116,9 @@ func (c *conn) write() {
 func (c *conn) flush(limit time.Duration) {
 	defer func() { <-c.turn }()
 	c.link.mu.Lock()
+	if add := c.link.cfg.BeforeWrite; add != nil {
+		add()
+	}
 	c.out, c.busy = c.busy[:0], c.out
 	c.link.mu.Unlock()
 	if len(c.busy) == 0 || c.cut {

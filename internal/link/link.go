@@ -97,6 +97,9 @@ func (l *Link) Ask(done func(*Result), args ...string) {
 // ConnectedLocked reports whether there is a connection now.
 func (l *Link) ConnectedLocked() bool { return l.conn != nil }
 
+// WillWriteLocked reports whether commands wait to be written.
+func (l *Link) WillWriteLocked() bool { return l.conn != nil && len(l.conn.out) > 0 }
+
 // Close ends the connection behind what was sent on it, and waits for every
 // goroutine of the link.
 func (l *Link) Close() {

@@ -6,12 +6,14 @@
 local call, try, keys, tokens = redis.call, redis.pcall, KEYS, ARGV
 local digits, ours, count = {}, {}, 0
 for i = 1, #keys do
-  local value, token = call('GET', keys[i]) or '', tokens[i]
-  if value == token or string.sub(value, 1, #token + 1) == token .. '\31' then
+  local value, token = try('GET', keys[i]) or '', tokens[i]
+  if value == token or type(value) == 'string' and string.sub(value, 1, #token + 1) == token .. '\31' then
     count = count + 1
     digits[i], ours[count] = '1', keys[i]
-  else
+  elseif type(value) == 'string' or string.find(value.err, 'WRONGTYPE') then
     digits[i] = '0'
+  else
+    return value
   end
 end
 if count > 0 then

@@ -46,9 +46,12 @@ func TestEveryKindOfServerReleasesABatchOfOurKeysAndNoOther(t *testing.T) {
 			keys = append(keys, q.resource(t))
 			q.put(t, keys[len(keys)-1], value, time.Minute, 0)
 		}
-		digits, err := client.Eval(t.Context(), scripts.Batch, append(keys, q.resource(t)),
-			"ours", "ours", "ours", "ours", "0").Text()
-		if must(t, err); digits != "1010" {
+		list := q.resource(t)
+		must(t, client.LPush(t.Context(), list, "data").Err())
+		defer client.Del(t.Context(), list)
+		digits, err := client.Eval(t.Context(), scripts.Batch, append(keys, list, q.resource(t)),
+			"ours", "ours", "ours", "ours", "ours", "0").Text()
+		if must(t, err); digits != "10100" {
 			t.Errorf("got %q", digits)
 		}
 		q.wantFree(t, keys[0])
