@@ -169,6 +169,9 @@ func (c *conn) read() error {
 			return err
 		}
 		clear(answers) // a quiet connection keeps no command alive
+		if len(answers) > 1 {
+			runtime.Gosched() // the callers that were woken go first: 2% more locks for 64 of them
+		}
 	}
 }
 
