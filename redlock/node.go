@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -104,12 +105,16 @@ func (n *node) close() {
 func (n *node) channel(key string) string { return "redlock:released:" + n.db + ":" + key }
 
 // sendTextLocked sends a script again, in full, to a node that did not know its digest,
-// and reports whether it did. An acquire whose release is behind it stays undone.
+// and reports whether it did. An acquire or release that a later one for its token has
+// passed stays undone.
 func (n *node) sendTextLocked(c *command) bool {
-	if q := c.request; q.Text || q.of != nil && q.does != confirms && c.number != q.of.claims[n.index].last {
+	q := c.request
+	passed := q.of != nil && q.does != confirms &&
+		(c.number != q.of.claims[n.index].last || cmp.Or(n.lastUse(q.of), q.of) != q.of)
+	if q.Text || passed {
 		return false
 	}
-	full := *c.request
+	full := *q
 	full.Text, full.Background = true, true
 	c.request = &full
 	return n.link.SendLocked(c) == nil

@@ -302,3 +302,18 @@ func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
 		_ = lock.Extend(none, 0)
 	})
 }
+
+func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		old, node := r.mustLock(r.Manager, "a"), r.nodes[0]
+		node.FlushAll()
+		node.ScriptFlush()
+		r.mustLock(r.Manager, "b", redlock.WithToken("b")) // it knows the acquire again, but not the release
+		r.slowDown()
+		go old.Unlock(t.Context())
+		synctest.Wait()
+		r.mustLock(r.Manager, "a", redlock.WithToken(old.Token()))
+		passTime(time.Second)
+		r.mustHave("a", 1)
+	})
+}

@@ -9,7 +9,8 @@ import (
 // Resume adopts the lock that a majority of the nodes keeps for resource under
 // token: one that another process has taken, or this one before a restart. A
 // manager that still has it must give it up first, by [Lock.Detach]: two that hold
-// one lock are two holders. Resume waits for all nodes, a node timeout at most.
+// one lock are two holders. Never resume a lock after its Unlock, even one that failed:
+// the release may still come. Resume waits for all nodes, a node timeout at most.
 //
 // The lock is valid for what a majority still keeps it for, less drift and
 // [Config.Margin]; one that does not expire is resumed as such. [WithTTL] is
