@@ -17,8 +17,8 @@ import (
 	"github.com/redlock-go/redlock/internal/settings"
 )
 
-// addNodes makes the nodes of a manager. They connect with the first command.
-func (ns *nodeSet) addNodes(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) {
+// addAll makes the nodes of a manager. They connect with the first command.
+func (ns *nodeSet) addAll(cfg *Config, log *slog.Logger, tell *events, admitting *atomic.Bool, timeout time.Duration) {
 	ns.mu = new(link.Mutex) // a pointer, so that printing a Manager does not read it
 	names, shared := nodeNames(cfg.Nodes), new(sync.Map)
 	for i := range cfg.Nodes {

@@ -87,7 +87,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		return nil, configErrorf("WithLogger", "expected a logger, or no such option to log nothing, got nil")
 	}
 	m.open, m.shut = context.WithCancel(context.Background())
-	m.addNodes(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
+	m.addAll(&cfg, m.log, m.events, &m.admitting, m.nodeTimeout(cfg.TTL))
 	m.events.tasks, m.lines = &m.tasks, lines{nodes: &m.nodeSet, byKey: make(map[string]*line)}
 	if n := len(m.all); n%2 == 0 {
 		m.log.Warn(fmt.Sprintf("redlock: %d nodes tolerate no more failures than %d would; an odd number is better", n, n-1))
