@@ -214,6 +214,9 @@ func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
 func TestCloseWaitsForAReleaseThatWasGatheredBehindAStalledWrite(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		lock := r.mustLock(r.Manager, "a")
+		r.slowDown()
+		go r.Ping(t.Context()) // with that in flight the links' writers stall, and no call that Close waits for
+		synctest.Wait()
 		time.AfterFunc(time.Second/2, r.holdWrites())
 		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
