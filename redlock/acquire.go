@@ -208,9 +208,10 @@ func (m *Manager) keepAsking(ctx context.Context, o *lockOptions, l *line) (*Loc
 	var last *QuorumError                         // of the last try that was not cut short
 	for tries, barren := 0, 0; ctx.Err() == nil && m.open.Err() == nil; {
 		freed, after := l.prepare()
-		if own := m.holder(o.key); own != nil && !o.alone && own.Token() != o.token { // the nodes would say no
+		if own := m.listed(o.key); own != nil && !o.alone && own.Token() != o.token { // the nodes would say no
 			o.waited = true
-			pause(min(own.Remaining(), m.cfg.RetryDelayMax), freed, ctx.Done(), m.open.Done()) // no message may come
+			left := cmp.Or(own.Remaining(), leastTrip)                              // 0: its release is about to be sent
+			pause(min(left, m.cfg.RetryDelayMax), freed, ctx.Done(), m.open.Done()) // no message may come
 			continue
 		}
 		if !pause(after, ctx.Done(), m.open.Done(), nil) {

@@ -180,15 +180,19 @@ func (m *Manager) begin() error {
 	return nil
 }
 
+// listed is this manager's lock on key, until its release is sent; nil: there is none.
+func (m *Manager) listed(key string) *Lock {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.held[key]
+}
+
 // holder is the lock by which this manager holds key; nil if none is valid.
 func (m *Manager) holder(key string) *Lock {
-	m.mu.Lock()
-	l := m.held[key]
-	m.mu.Unlock()
-	if l == nil || l.Err() != nil {
-		return nil
+	if l := m.listed(key); l != nil && l.Valid() {
+		return l
 	}
-	return l
+	return nil
 }
 
 // Format prints the names of the manager's nodes.
