@@ -28,6 +28,7 @@ type nodeSet struct {
 	all      []*node
 	open     context.Context
 	sleepers sync.Pool   // of *sleeper
+	resuming sync.Map    // see ledger
 	mu       *link.Mutex // guards their links, all claims and all ballots
 	gathered []*ballot   // releases that wait for a batch; guarded by mu
 }

@@ -27,7 +27,7 @@ func (ns *nodeSet) addAll(cfg *Config, log *slog.Logger, tell *events, admitting
 		n := &node{
 			name: names[i], path: settings.AtIndex("nodes", i),
 			db: strconv.Itoa(db), replicated: given.Replicas > 0, trial: new(command),
-			mu: ns.mu, ledger: ledger{index: i, inCharge: make(map[use]*entry)},
+			mu: ns.mu, ledger: ledger{index: i, inCharge: make(map[use]*entry), resuming: &ns.resuming},
 		}
 		to := link.Config{
 			Network: network, Address: address, DB: given.DB, ClientName: given.ClientName,

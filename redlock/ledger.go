@@ -1,6 +1,8 @@
 package redlock
 
 import (
+	"cmp"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -15,6 +17,7 @@ type ledger struct {
 	// release, and those whose token may be used again: the next use finds there what
 	// this one may have left, and takes it over.
 	inCharge map[use]*entry
+	resuming *sync.Map // has the use of each Resume in progress
 }
 
 // maxUnsure limits how many keys of ours one node may have without our knowing. Each
@@ -83,6 +86,13 @@ func (n *ledger) lastUse(of *entry) *entry {
 		return nil
 	}
 	return n.inCharge[of.use()]
+}
+
+// usedAgain reports whether another lock has the same key and token, or a Resume may have
+// seen the key: a release would delete it under its new holder.
+func (n *ledger) usedAgain(of *entry) bool {
+	_, resuming := n.resuming.Load(of.use())
+	return resuming || cmp.Or(n.lastUse(of), of) != of
 }
 
 // takeOver puts an entry in charge of its key and token. A release that the last use still

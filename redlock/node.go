@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -105,13 +104,12 @@ func (n *node) close() {
 func (n *node) channel(key string) string { return "redlock:released:" + n.db + ":" + key }
 
 // sendTextLocked sends a script again, in full, to a node that did not know its digest,
-// and reports whether it did. An acquire or release that a later one for its token has
-// passed stays undone.
+// and reports whether it did. That must not undo a later command for the same token.
 func (n *node) sendTextLocked(c *command) bool {
 	q := c.request
-	passed := q.of != nil && q.does != confirms &&
-		(c.number != q.of.claims[n.index].last || cmp.Or(n.lastUse(q.of), q.of) != q.of)
-	if q.Text || passed {
+	outdated := q.of != nil && q.does != confirms &&
+		(c.number != q.of.claims[n.index].last || q.does == releases && n.usedAgain(q.of))
+	if q.Text || outdated {
 		return false
 	}
 	full := *q
@@ -230,7 +228,7 @@ func (n *node) Tick(now time.Time) (unsure bool) {
 			n.change(of, (*claim).drop)
 		default:
 			owing = true
-			if repeat {
+			if repeat && !n.usedAgain(of) {
 				again := releaseRequest(of.key, of.token.text(), n.db).about(of, 0)
 				again.Background = true
 				if n.link.SendLocked(&command{node: n, request: again, number: c.sent(releases)}) != nil {

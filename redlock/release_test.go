@@ -304,15 +304,24 @@ func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
 }
 
 func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		old, node := r.mustLock(r.Manager, "a"), r.nodes[0]
-		node.FlushAll()
-		node.ScriptFlush()
-		r.mustLock(r.Manager, "b", redlock.WithToken("b")) // it knows the acquire again, but not the release
-		r.slowDown()
+	type use = func(r *rig, token string) (*redlock.Lock, error)
+	inEach(t, 1, redlock.Config{}, map[string]use{
+		"Resume": func(r *rig, token string) (*redlock.Lock, error) { return r.Resume(r.t.Context(), "a", token) },
+		"WithToken": func(r *rig, token string) (*redlock.Lock, error) {
+			r.nodes[0].FlushAll()
+			return r.TryLock(r.t.Context(), "a", redlock.WithToken(token))
+		},
+	}, func(t *testing.T, r *rig, again use) {
+		old := r.mustLock(r.Manager, "a")
+		r.nodes[0].ScriptFlush()
+		r.mustLock(r.Manager, "b", redlock.WithToken("b")) // the node learns these two scripts again, but not the release
+		r.Inspect(t.Context(), "b")
+		passTime(150 * time.Millisecond)
+		r.nodes[0].SetDelay(0, 80*time.Millisecond)
 		go old.Unlock(t.Context())
-		synctest.Wait()
-		r.mustLock(r.Manager, "a", redlock.WithToken(old.Token()))
+		passTime(40 * time.Millisecond) // the first repeat of what is owed, at 250 ms, falls into the next call too
+		_, err := again(r, old.Token())
+		r.must(err)
 		passTime(time.Second)
 		r.mustHave("a", 1)
 	})

@@ -39,6 +39,8 @@ func (m *Manager) resume(ctx context.Context, o *lockOptions) (*Lock, error) {
 		return nil, err
 	}
 	defer done()
+	m.resuming.Store(use{o.key, o.token}, nil)
+	defer m.resuming.Delete(use{o.key, o.token})
 	start := time.Now()
 	l := newLock(m, o, start)
 	b, left := m.keepers(m.look(ctx, o.key, o.token).found(), o.token)
