@@ -8,9 +8,9 @@ import (
 	"github.com/redlock-go/redlock/internal/link"
 )
 
-// batch is one script to one node, in place of the releases of several Unlocks. That
-// gives 64 callers a tenth more locks a second, and 1,024 a quarter more. Each release
-// keeps its own claim and its own vote.
+// batch is one script to one node, in place of the releases of several Unlocks. Each
+// release keeps its own claim and its own vote. Batches raise the locks a second by 10%
+// with 64 callers, and by 25% with 1,024.
 type batch struct {
 	node    *node
 	request *request
@@ -18,12 +18,12 @@ type batch struct {
 }
 
 const (
-	minBatch = 3  // fewer releases cost a server less one by one
-	maxBatch = 64 // 64 block a server for about 0.1 ms
+	minBatch = 3  // below this, single scripts are cheaper
+	maxBatch = 64 // a server needs about 0.1 ms for so many
 )
 
-// gather keeps the release in b for a batch if most links are about to write: it would wait
-// for that write anyway. The first link that writes sends the batch.
+// gather sends a release, or holds it back for a batch if most links are about to write: it
+// would wait for that write anyway. The next BeforeWrite of any link sends the batch to all.
 func (b *ballot) gather() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -35,8 +35,11 @@ func (b *ballot) gather() {
 	}
 	if writing < majority(len(b.all)) {
 		b.sendLocked()
-	} else if b.gathered = append(b.gathered, b); len(b.gathered) == maxBatch {
-		b.sendGatheredLocked()
+		return
+	}
+	ns := b.nodeSet
+	if ns.gathered = append(ns.gathered, b); len(ns.gathered) == maxBatch {
+		ns.sendGatheredLocked()
 	}
 }
 
@@ -62,6 +65,7 @@ func (ns *nodeSet) sendGatheredLocked() {
 	var r *request // shared by nodes with the same database
 	db := ""
 	for i, n := range ns.all {
+		// A claim that is gone must get no release: the key may be the next lock's.
 		alreadyGone := func(b *ballot) bool { return b.entry().claims[i].phase == gone }
 		if len(ballots) < minBatch || slices.ContainsFunc(ballots, alreadyGone) || !n.takesBatchesLocked() {
 			for _, b := range ballots {
@@ -74,7 +78,7 @@ func (ns *nodeSet) sendGatheredLocked() {
 			r, db = batchRequest(ballots, n.db), n.db
 		}
 		for _, b := range ballots {
-			n.noteLocked(&b.seats[i])
+			n.noteLocked(&b.seats[i]) // no claim is gone, so each needs its release
 		}
 		c := &batch{n, r, ballots}
 		if err := n.link.SendLocked(c); err != nil {
@@ -97,9 +101,10 @@ func batchRequest(ballots []*ballot, db string) *request {
 	return r
 }
 
-// takesBatchesLocked reports whether the server has passed the trial, and begins that on first use.
+// takesBatchesLocked reports whether the server has accepted [trialRequest]. The first
+// call on a connection sends that.
 func (n *node) takesBatchesLocked() bool {
-	if n.trial.request != nil && n.trial.count == nil {
+	if n.trial.request != nil && n.trial.count == nil { // not sent yet
 		n.trial.count = new(count)
 		n.sendLocked(n.trial)
 	}
@@ -112,15 +117,15 @@ func (c *batch) Request() *link.Request { return &c.request.Request }
 // Done gives each release its digit of the reply, or the error of the whole batch.
 func (c *batch) Done(r *link.Result) (fits bool) {
 	digits, part := r.Reply.Text, *r
-	answered := r.Reply.Kind == '$' && len(digits) == len(c.ballots) && len(bytes.Trim(digits, "01")) == 0
-	if fits = answered || r.Err != nil || r.Reply.Kind == '-'; !fits {
+	hasDigits := r.Reply.Kind == '$' && len(digits) == len(c.ballots) && len(bytes.Trim(digits, "01")) == 0
+	if fits = hasDigits || r.Err != nil || r.Reply.Kind == '-'; !fits {
 		part = link.Result{Err: link.ErrOutOfStep, Lost: true}
 	}
-	if !answered { // a new trial also loads a script that the server has forgotten
+	if !hasDigits { // the server may refuse batches now, or have forgotten the script, which a trial loads
 		c.node.trial = &command{node: c.node, request: c.node.trial.request}
 	}
 	for i, b := range c.ballots {
-		if answered {
+		if hasDigits {
 			part.Reply = link.Reply{Kind: ':', Text: digits[i : i+1]} // as release.lua says it
 		}
 		b.seats[c.node.index].Done(&part)
