@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/fakeredis"
+	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -320,6 +321,7 @@ func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
 		r.nodes[0].SetDelay(0, 80*time.Millisecond)
 		go old.Unlock(t.Context())
 		passTime(40 * time.Millisecond) // the first repeat of what is owed, at 250 ms, falls into the next call too
+		r.nodes[0].Do("SCRIPT", "LOAD", scripts.Release)
 		_, err := again(r, old.Token())
 		r.must(err)
 		passTime(time.Second)
