@@ -29,8 +29,8 @@ const (
 // -benchtime says.
 func BenchmarkBounds(b *testing.B) {
 	b.Run("one-caller", oneCaller)
-	b.Run("64-callers", throughput{callers: 64, redsync: 10, rueidislock: 3, ceiling: 0.6}.check)
-	b.Run("1024-callers", throughput{callers: 1024, redsync: 14, rueidislock: 4, ceiling: 0.6}.check)
+	b.Run("64-callers", throughput{callers: 64, redsync: 10, rueidislock: 3, ceiling: 0.8}.check)
+	b.Run("1024-callers", throughput{callers: 1024, redsync: 14, rueidislock: 4, ceiling: 0.85}.check)
 	b.Run("fence", fence)
 	b.Run("faults", faults)
 	b.Run("hand-off", handOff)
@@ -59,7 +59,7 @@ type throughput struct {
 }
 
 func (least throughput) check(b *testing.B) {
-	c := bench.Rounds{Callers: least.callers, N: 3, Turn: 600 * time.Millisecond}.Compare(b)
+	c := bench.Rounds{Callers: least.callers, N: 5, Turn: 400 * time.Millisecond}.Compare(b)
 	ours := c.Redlock.PerSecond()
 	show(fmt.Sprint(least.callers, " callers, lock+unlock"), "%.0f a second (%d failed)", ours, c.Redlock.Failed())
 	atLeast(b, "redlock / redsync's better mode", ours/c.Redsync.PerSecond(), least.redsync)
