@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-multierror"
-	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/redlock"
@@ -39,8 +38,7 @@ func TestUnlockDeletesOurKeyAndNoOther(t *testing.T) {
 func TestEveryKindOfServerReleasesABatchOfOurKeysAndNoOther(t *testing.T) {
 	shows(t, "R1")
 	onEachKind(t, func(t *testing.T, q *quorum) {
-		client := redis.NewClient(&redis.Options{Addr: q.nodes[0].String()})
-		defer client.Close()
+		client := q.servers[0].Client
 		var keys []string
 		for _, value := range []string{"ours", "ours too", "ours\x1f7"} {
 			keys = append(keys, q.resource(t))
