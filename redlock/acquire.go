@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
 )
 
 const (
@@ -140,7 +142,7 @@ func (m *Manager) try(ctx context.Context, o *lockOptions, start time.Time) (*Lo
 	}
 	// Nobody waits for what was not held. But a try that was cut short may be the one that
 	// the lock was passed on to, without a word to the other processes.
-	l.prepareRelease(ctx.Err() == nil && !errors.Is(err, ErrClosed)).send()
+	l.prepareRelease(ctx.Err() == nil && !errors.Is(err, ErrClosed)).send(link.Inline)
 	return nil, b, err
 }
 

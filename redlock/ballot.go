@@ -56,27 +56,27 @@ func (ns *nodeSet) prepare(requestFor func(*node) *request) *ballot {
 }
 
 // send puts the question to the nodes.
-func (b *ballot) send() *ballot {
+func (b *ballot) send(mode link.WriteMode) *ballot {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.sendLocked()
+	b.sendLocked(mode)
 	return b
 }
 
 // sendLocked keeps the order of the commands for one key: a release that came late could
 // delete the key of the next lock with that token.
-func (b *ballot) sendLocked() {
+func (b *ballot) sendLocked(mode link.WriteMode) {
 	if b.overtakesLocked(b.seats[0].request) {
 		b.sendGatheredLocked()
 	}
 	for i, n := range b.all {
-		n.sendLocked(&b.seats[i])
+		n.sendLocked(&b.seats[i], mode)
 	}
 }
 
 // ask sends one request to all nodes.
 func (ns *nodeSet) ask(r *request) *ballot {
-	return ns.prepare(func(*node) *request { return r }).send()
+	return ns.prepare(func(*node) *request { return r }).send(link.Inline)
 }
 
 // cast counts a node's vote, if it has none yet.

@@ -34,7 +34,7 @@ func (b *ballot) gather() {
 		}
 	}
 	if writing < majority(len(b.all)) {
-		b.sendLocked()
+		b.sendLocked(link.Inline)
 		return
 	}
 	ns := b.nodeSet
@@ -69,8 +69,7 @@ func (ns *nodeSet) sendGatheredLocked() {
 		alreadyGone := func(b *ballot) bool { return b.entry().claims[i].phase == gone }
 		if len(ballots) < minBatch || slices.ContainsFunc(ballots, alreadyGone) || !n.takesBatchesLocked() {
 			for _, b := range ballots {
-				b.seats[i].request.Background = true
-				n.sendLocked(&b.seats[i])
+				n.sendLocked(&b.seats[i], link.Background)
 			}
 			continue
 		}
@@ -81,7 +80,7 @@ func (ns *nodeSet) sendGatheredLocked() {
 			n.noteLocked(&b.seats[i]) // no claim is gone, so each needs its release
 		}
 		c := &batch{n, r, ballots}
-		if err := n.link.SendLocked(c); err != nil {
+		if err := n.link.SendLocked(c, link.Background); err != nil {
 			c.Done(&link.Result{Err: err})
 		}
 	}
@@ -96,9 +95,7 @@ func batchRequest(ballots []*ballot, db string) *request {
 	for _, b := range ballots {
 		args = append(args, b.seats[0].request.token)
 	}
-	r := batchKind.request(false, append(args, db)...)
-	r.Background = true
-	return r
+	return batchKind.request(false, append(args, db)...)
 }
 
 // takesBatchesLocked reports whether the server has accepted [trialRequest]. The first
@@ -106,7 +103,7 @@ func batchRequest(ballots []*ballot, db string) *request {
 func (n *node) takesBatchesLocked() bool {
 	if n.trial.request != nil && n.trial.count == nil { // not sent yet
 		n.trial.count = new(count)
-		n.sendLocked(n.trial)
+		n.sendLocked(n.trial, link.Background)
 	}
 	return n.trial.found == bare[granted]
 }

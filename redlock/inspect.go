@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
 )
 
 // State is what the nodes know about a resource. Its fields can be read;
@@ -187,7 +189,7 @@ func (m *Manager) look(ctx context.Context, key, touch string) *ballot {
 			return lookRequest(key, touch)
 		}
 		return lookRequest(key, "")
-	}).send()
+	}).send(link.Inline)
 	b.wait(ctx, m.nodeTimeout(m.cfg.TTL), complete)
 	return b
 }

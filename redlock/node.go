@@ -113,9 +113,9 @@ func (n *node) sendTextLocked(c *command) bool {
 		return false
 	}
 	full := *q
-	full.Text, full.Background = true, true
+	full.Text = true
 	c.request = &full
-	return n.link.SendLocked(c) == nil
+	return n.link.SendLocked(c, link.Background) == nil
 }
 
 // blame makes err one that names the setting, where that alone can help.
@@ -132,17 +132,16 @@ func (n *node) blame(err error) error {
 
 // send sends a command to this node alone, in the background.
 func (n *node) send(c *command) {
-	c.request.Background = true
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.sendLocked(c)
+	n.sendLocked(c, link.Background)
 }
 
 // sendLocked sends c, or casts its vote at once if the claim already decides it.
-func (n *node) sendLocked(c *command) {
+func (n *node) sendLocked(c *command, mode link.WriteMode) {
 	if known := n.noteLocked(c); known != nil {
 		c.castLocked(known)
-	} else if err := n.link.SendLocked(c); err != nil {
+	} else if err := n.link.SendLocked(c, mode); err != nil {
 		c.Done(&link.Result{Err: err})
 	}
 }
@@ -168,7 +167,6 @@ func (n *node) noteLocked(c *command) (known *finding) {
 		}
 		if n.takeOver(q.of); ours.phase != gone { // an earlier command may have left the key
 			c.request = acquireRequest(q.of, q.ttl, true)
-			c.request.Background = q.Background
 		}
 	case releases:
 		if ours.over = true; ours.phase == gone || ours.phase == awaited {
@@ -230,8 +228,7 @@ func (n *node) Tick(now time.Time) (unsure bool) {
 			owing = true
 			if repeat && !n.usedAgain(of) {
 				again := releaseRequest(of.key, of.token.text(), n.db).about(of, 0)
-				again.Background = true
-				if n.link.SendLocked(&command{node: n, request: again, number: c.sent(releases)}) != nil {
+				if n.link.SendLocked(&command{node: n, request: again, number: c.sent(releases)}, link.Background) != nil {
 					c.phase, repeat = doubt, false
 				}
 			}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
 )
 
 // Unlock gives the lock back. It is over locally before the nodes are asked,
@@ -137,7 +139,7 @@ func (l *Lock) free(mayGather bool) *ballot {
 	if mayGather && !wanted { // a line needs the number of listeners, which a batch does not tell
 		b.gather()
 	} else {
-		b.send()
+		b.send(link.Inline)
 	}
 	l.unlist()
 	return b

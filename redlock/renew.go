@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
 )
 
 // hold starts the life of a lock that was won. An older one of the same key cannot
@@ -56,8 +58,7 @@ func (l *Lock) renew() {
 	if l.entry.noExpiry {
 		r = extendRequest(l.entry, persist) // which a node that got its key back, with a TTL, may need
 	}
-	r.Background = true
-	b := l.m.ask(r)
+	b := l.m.prepare(func(*node) *request { return r }).send(link.Background)
 	l.renewal.Store(b)
 	l.scheduleIn(l.m.nodeTimeout(l.ttl))
 	b.when(decided, func() {

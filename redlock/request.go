@@ -120,9 +120,7 @@ func releaseRequest(key, token, db string) *request {
 // spreads keys over shards refuses it.
 func trialRequest(keyPrefix string) *request {
 	token := newToken("", new("trial")).text()
-	r := batchKind.request(false, "2", keyPrefix+"a", keyPrefix+"b", token, token, "0")
-	r.Background = true
-	return r
+	return batchKind.request(false, "2", keyPrefix+"a", keyPrefix+"b", token, token, "0")
 }
 
 // lookRequest asks what stands at the key. If that is touch, it is written again:

@@ -14,15 +14,22 @@ type Command interface {
 	Done(r *Result) (fits bool)
 }
 
+// WriteMode says who may write a command to the socket.
+type WriteMode uint8
+
+const (
+	// Background leaves the write to the writer's goroutine. A reader, a writer or a timer
+	// must use it: a full socket would hold up what they do for others.
+	Background WriteMode = iota
+	// Inline lets the sender write where nothing is in flight.
+	Inline
+)
+
 // Request is what is sent, encoded once for all servers.
 type Request struct {
 	Script int  // the number of a script in [Config.Scripts], from 1 on; 0: a plain command
 	Text   bool // send the script itself: the server does not know its digest
 	Writes bool // with [Config.Replicas]: ask whether they have it, too
-
-	// Background leaves the write to the writer's goroutine. A reader or a timer must set
-	// it: a full socket would hold up what they do for others.
-	Background bool
 
 	elements int
 	body     []byte
@@ -31,7 +38,7 @@ type Request struct {
 
 // Encode makes r a command: args are all of it, or of a script what follows its text.
 func (r *Request) Encode(script int, args ...string) {
-	size := 0
+	size := 0 // so that the body of a batch is allocated once
 	for _, arg := range args {
 		size += len("$00\r\n\r\n") + len(arg)
 	}

@@ -60,10 +60,10 @@ type outbox struct {
 
 // sendLocked has r written. Its sender writes only where nothing is in flight, so that
 // there is room in the socket's buffer.
-func (c *conn) sendLocked(r *Request) {
+func (c *conn) sendLocked(r *Request, mode WriteMode) {
 	switch {
 	case len(c.out) > 0: // whoever is about to write that takes r along
-	case len(c.link.queue) == 1 && !c.many && !r.Background && offer(c.turn):
+	case len(c.link.queue) == 1 && !c.many && mode == Inline && offer(c.turn):
 		c.link.mu.AfterUnlock(c.flushNow)
 	default:
 		offer(c.wake)

@@ -63,7 +63,7 @@ func New(cfg Config, owner Owner, mu *Mutex) *Link {
 }
 
 // SendLocked takes c, or returns why it cannot be sent; c gets no result then.
-func (l *Link) SendLocked(c Command) error {
+func (l *Link) SendLocked(c Command, mode WriteMode) error {
 	switch {
 	case l.life.Err() != nil:
 		return ErrClosed
@@ -74,7 +74,7 @@ func (l *Link) SendLocked(c Command) error {
 	}
 	l.queue = append(l.queue, c)
 	if l.conn != nil {
-		l.conn.sendLocked(c.Request())
+		l.conn.sendLocked(c.Request(), mode)
 	} else if !l.running {
 		l.running = true
 		l.work.Go(l.run)
@@ -89,7 +89,7 @@ func (l *Link) Ask(done func(*Result), args ...string) {
 	c.request.Encode(0, args...)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.SendLocked(c); err != nil {
+	if err := l.SendLocked(c, Inline); err != nil {
 		done(&Result{Err: err})
 	}
 }

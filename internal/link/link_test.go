@@ -80,7 +80,7 @@ func (q *question) Done(r *Result) (fits bool) {
 func (r *rig) send(c Command) error {
 	r.Link.mu.Lock()
 	defer r.Link.mu.Unlock()
-	return r.SendLocked(c)
+	return r.SendLocked(c, Inline)
 }
 
 // ask sends a command that must be taken.
