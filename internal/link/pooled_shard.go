@@ -206,8 +206,11 @@ func (s *shard) takeLocked(pl *pipeline, c queuedCommand) bool {
 		s.dropLocked(c)
 		return true
 	}
-	// The handshake loads the scripts on a few masters only. If it has found them, the others probably have them too.
-	if server := &pl.session.server; server.IsCluster() && server.scripts != scriptsPresent && !s.scripts[r.Script] {
+	// The handshake loads the scripts on a few masters only. If it has found them, the others probably have
+	// them too. That is not enough for a command with a deadline, which may get no second try.
+	server := &pl.session.server
+	trusted := server.scripts == scriptsPresent && r.TooLate == nil
+	if server.IsCluster() && !trusted && !s.scripts[r.Script] {
 		s.scripts[r.Script] = true
 		r.SendSource = true
 	}

@@ -41,6 +41,7 @@ func TestCluster(t *testing.T) {
 			{"SilentSeed", testSilentSeed},
 			{"SlowDial", testSlowDial},
 			{"ScriptFlush", testScriptFlush},
+			{"FirstRelease", testFirstRelease},
 			{"NoReplicaReads", testNoReplicaReads},
 			{"OpenMigration", testOpenMigration},
 			{"MigratedWaiter", testMigratedWaiter},
@@ -186,6 +187,24 @@ func testScriptFlush(t *testing.T, c *servers.Cluster) {
 	for range 2 {
 		must(t, cycle(t.Context(), m, t.Name(), redlock.WithFence()))
 		must(t, c.Master(t, t.Name()).Client.ScriptFlush(t.Context()).Err())
+	}
+}
+
+// The release of a given token may not get a second try, so its first use on a master must not depend on
+// the scripts that the handshake has found on another.
+func testFirstRelease(t *testing.T, c *servers.Cluster) {
+	for _, master := range c.Masters {
+		_ = open(t, redlock.Client(master.Client)).Ping(t.Context()) // loads the scripts
+	}
+	lock := acquire(t, open(t, parse(t, c.URI())), t.Name(), redlock.WithToken("given"))
+	master := c.Master(t, t.Name()).Client
+	must(t, master.ScriptFlush(t.Context()).Err())
+	must(t, master.ConfigResetStat(t.Context()).Err())
+	must(t, lock.Unlock(t.Context()))
+	stats, err := master.Info(t.Context(), "errorstats").Result()
+	must(t, err)
+	if strings.Contains(stats, "NOSCRIPT") {
+		t.Errorf("the release was refused first: %s", stats)
 	}
 }
 
