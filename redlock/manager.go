@@ -21,7 +21,8 @@ import (
 // use. Create one per process, and close it on shutdown.
 //
 // A Manager that is dropped without [Manager.Close] keeps its locks, and renews them. Once it has no
-// lock or pending release, the garbage collector frees it, with its goroutines and connections.
+// lock or pending release, the garbage collector frees it, with its goroutines and connections. That
+// does not happen if a node's Dialer, Credentials or client refers to the Manager.
 //
 // The methods of Manager and [Lock] that take a context return a *[ConfigError] for an invalid
 // argument, and [ErrClosed] after [Manager.Close]. If the context is done, any other error of

@@ -14,8 +14,8 @@ import (
 // while the connections are still being made, or were dropped by a NAT without notice.
 type reconnector struct {
 	quorum  *quorum
-	tasks   *errgroup.Group
-	timeout time.Duration // the longest time that a node needs to connect; 0 disables retries
+	tasks   *errgroup.Group // a field of the manager, so a round in flight keeps that alive; see drop.go
+	timeout time.Duration   // the longest time that a node needs to connect; 0 disables retries
 
 	mu      sync.Mutex
 	current *probe // guarded by mu; nil if none is running
