@@ -80,6 +80,24 @@ func (r *rig) waitBehindKey(m *redlock.Manager, ttl time.Duration) {
 	}
 }
 
+// A manager for one request gives up its Pub/Sub connections without the garbage collector. One that
+// waits again keeps them for the next time.
+func TestDrop_Subscription(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		m := r.manager(redlock.Config{})
+		r.mustUnlock(r.mustLock(m, "a"))
+		passTime(time.Second)
+		before := r.connections()
+		for i, want := range []int{0, 3} {
+			r.waitBehindKey(m, time.Second)
+			passTime(100*time.Millisecond + time.Duration(i)*10*time.Second)
+			if got := r.connections() - before; got != want {
+				t.Errorf("wait %d has left %d connections, want %d", i+1, got, want)
+			}
+		}
+	})
+}
+
 // A renewed lock lasts although nothing refers to it or to its manager.
 func TestDrop_RenewedLock(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {

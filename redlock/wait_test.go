@@ -305,6 +305,8 @@ func TestNoReleaseIsMissedBetweenAQuestionAndTheSubscription(t *testing.T) {
 
 func TestAllWaitersShareOneConnectionThatStaysForHalfAMinute(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.waitBehindKey(r.Manager, time.Second) // the connection of the first wait does not stay
+		passTime(time.Second)
 		other := r.manager(redlock.Config{})
 		one, two := r.mustLock(other, "1", redlock.WithTTL(time.Hour)), r.mustLock(other, "2", redlock.WithTTL(time.Hour))
 		first, second := r.waitFor(r.Manager, "1"), r.waitFor(r.Manager, "2")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -34,7 +35,7 @@ func newDirect(cfg Config, handler Handler, mu *Mutex) *direct {
 	d.balancer = balancerCheck{tasks: &d.tasks, early: 1, witness: func(ctx context.Context) ([]Reply, error) {
 		return d.execAside(ctx, d.cfg.Address, witnessCommands...)
 	}}
-	d.subscriber = newSubscriber(d.ctx, d.subscriberClient)
+	d.subscriber = newSubscriber(d.ctx, new(atomic.Bool), d.subscriberClient)
 	return d
 }
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -12,6 +13,7 @@ import (
 // shardSubscriptions keeps each channel of a pooled transport subscribed on the master that serves it.
 type shardSubscriptions struct {
 	transport *pooled
+	wasIdle   atomic.Bool // see subscriber
 
 	mu          sync.Mutex     // guards the fields below
 	session     *pooledSession // nil before the first one
@@ -118,7 +120,9 @@ func (s *shardSubscriptions) subscriberLocked(channel string) *subscriber {
 		id.channel = channel
 	}
 	if s.subscribers[id] == nil {
-		created := newSubscriber(s.session.ctx, func(context.Context) (redis.UniversalClient, error) { return client, nil })
+		created := newSubscriber(s.session.ctx, &s.wasIdle, func(context.Context) (redis.UniversalClient, error) {
+			return client, nil
+		})
 		created.sharded = server.HasShardedPubSub()
 		s.subscribers[id] = created
 	}

@@ -19,10 +19,14 @@ const (
 
 // A subscriber receives Pub/Sub messages on a connection of its own, which it opens for the
 // first channel. Messages that are published while it is disconnected are lost.
+//
+// A transport's first connection closes with its last channel, because a manager may exist for one
+// request. Those that it needs after that are kept for subscriberIdleTime.
 type subscriber struct {
 	ctx     context.Context // the subscriber stops when it is done
 	client  func(context.Context) (redis.UniversalClient, error)
 	sharded bool          // use SSUBSCRIBE
+	wasIdle *atomic.Bool  // a connection of the transport has closed with its last channel
 	wake    chan struct{} // capacity 1; signals changes
 	tasks   sync.WaitGroup
 
@@ -32,10 +36,13 @@ type subscriber struct {
 	changes  map[string]Notify // not yet sent to the server; a nil value unsubscribes
 }
 
-func newSubscriber(ctx context.Context, client func(context.Context) (redis.UniversalClient, error)) *subscriber {
+func newSubscriber(
+	ctx context.Context, wasIdle *atomic.Bool, client func(context.Context) (redis.UniversalClient, error),
+) *subscriber {
 	return &subscriber{
 		ctx:      ctx,
 		client:   client,
+		wasIdle:  wasIdle,
 		wake:     make(chan struct{}, 1),
 		channels: make(map[string]Notify),
 		changes:  make(map[string]Notify),
@@ -91,8 +98,11 @@ func (s *subscriber) wait() {
 // run keeps a connection for as long as there are channels.
 func (s *subscriber) run() {
 	for s.restart() {
-		s.serve()
-		sleep(s.ctx, probeDelay(), nil)
+		if idle := s.serve(); idle {
+			s.wasIdle.Store(true)
+		} else {
+			sleep(s.ctx, probeDelay(), nil)
+		}
 	}
 }
 
@@ -107,12 +117,13 @@ func (s *subscriber) restart() bool {
 
 // serve uses one connection until it fails or is idle. Errors are dropped: the transport reports
 // a server's health, and users of notifications also poll.
-func (s *subscriber) serve() {
+func (s *subscriber) serve() (idle bool) {
+	keepIdle := s.wasIdle.Load()
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	client, err := s.client(ctx)
 	if err != nil {
-		return
+		return false
 	}
 	pubsub := client.Subscribe(ctx)
 	var receiver sync.WaitGroup
@@ -127,22 +138,23 @@ func (s *subscriber) serve() {
 	})
 	ticker := time.NewTicker(subscriberPing)
 	defer ticker.Stop()
-	for lastChange := time.Now(); err == nil; {
+	for lastChange := time.Now(); err == nil && (channels > 0 || keepIdle); {
 		select {
 		case <-s.wake:
 			channels, err = s.sendChanges(ctx, pubsub)
 			lastChange = time.Now()
 		case <-ctx.Done():
-			return
+			return false
 		case <-ticker.C:
-			idle := channels == 0 && time.Since(lastChange) > subscriberIdleTime-subscriberPing
+			idle = channels == 0 && time.Since(lastChange) > subscriberIdleTime-subscriberPing
 			if idle || silent.Load() {
-				return
+				return idle
 			}
 			silent.Store(true)
 			err = pubsub.Ping(ctx)
 		}
 	}
+	return err == nil
 }
 
 // sendChanges updates the server's subscriptions and returns their number.

@@ -110,6 +110,9 @@ func (l *line) remove(w *waiter) (abandoned *Turn) {
 	}
 	led := l.waiters.first == w
 	l.waiters.remove(w)
+	if w.waited {
+		l.room.waits++
+	}
 	if s := w.granted; s != nil {
 		abandoned = l.vacateLocked(s, w.acquired && s == w.seat)
 	}
@@ -178,7 +181,7 @@ func (l *line) noteOthersLocked(queued bool) {
 
 func (l *line) idleLocked() bool { return l.waiters.first == nil && len(l.turns) == 0 }
 
-// removeIfIdleLocked removes an unused line, at once or after lineLinger. The caller must not use it afterwards.
+// removeIfIdleLocked removes an unused line, at once or after a delay. The caller must not use it afterwards.
 func (l *line) removeIfIdleLocked() {
 	switch {
 	case !l.idleLocked():
@@ -191,10 +194,19 @@ func (l *line) removeIfIdleLocked() {
 			room.linePool.Put(l)
 		}
 	case l.removal == nil:
-		l.removal = time.AfterFunc(lineLinger, l.expire)
+		l.removal = time.AfterFunc(l.lingerLocked(), l.expire)
 	default:
-		l.removal.Reset(lineLinger)
+		l.removal.Reset(l.lingerLocked())
 	}
+}
+
+// lingerLocked returns how long an idle line is kept. A manager that has waited only once may exist
+// for one request, and thousands of those must not keep a subscription each.
+func (l *line) lingerLocked() time.Duration {
+	if l.mailbox.open && l.room.waits <= 1 {
+		return returnTime
+	}
+	return lineLinger
 }
 
 func (l *line) expire() {

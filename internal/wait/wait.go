@@ -105,11 +105,12 @@ type Room struct {
 	// Calls that have not used the queue reuse these, which saves a third of their garbage.
 	waiterPool, linePool sync.Pool
 
-	// mu guards the maps, and the lines with their waiters, seats and turns. Sending to a node is
+	// mu guards the fields below, and the lines with their waiters, seats and turns. Sending to a node is
 	// forbidden while it is held, because a result can be delivered at once.
 	mu        sync.Mutex
 	lines     map[lineID]*line
 	listeners map[string][]listener // by the key whose releases they want
+	waits     int64                 // the calls that have had to wait
 }
 
 // NewRoom returns an empty room. Its waits end when ctx is done.

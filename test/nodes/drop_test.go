@@ -127,3 +127,31 @@ func TestDrop(t *testing.T) {
 		})
 	}
 }
+
+// Requests that contend, each with a manager of its own, need no garbage collection to close their connections.
+func TestDrop_Contention(t *testing.T) {
+	t.Parallel()
+	client := redis.NewClient(&redis.Options{Addr: servers.Start(t, servers.Installed, servers.Options{}).Addr})
+	node := borrow(t, client)
+	holder := acquire(t, open(t, node), "shared")
+	var requests errgroup.Group
+	for range 50 {
+		m := open(t, node) // reachable until the test ends
+		requests.Go(func() error {
+			return m.Do(t.Context(), "shared", func(context.Context, *redlock.Lock) error { return nil })
+		})
+	}
+	awaitSubscribers := func(want uint32) {
+		t.Helper()
+		eventually(t, func() error {
+			if got := client.PoolStats().PubSubStats.Active; got != want {
+				return fmt.Errorf("%d Pub/Sub connections are open, want %d", got, want)
+			}
+			return nil
+		})
+	}
+	awaitSubscribers(50)
+	must(t, holder.Unlock(t.Context()))
+	must(t, requests.Wait())
+	awaitSubscribers(0)
+}
