@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -212,6 +213,23 @@ func TestAScriptFlushIsRecoveredUnseen(t *testing.T) {
 		each(r.nodes, (*fakeredis.Node).ScriptFlush)
 		r.mustUnlock(lock)
 		r.mustHave("a", 0)
+	})
+}
+
+// A flush between two scripts of a handshake does not make later managers skip loading them.
+func TestScripts_FlushDuringLoad(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		node := r.nodes[0]
+		node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			if c.Name == "SCRIPT" && strings.HasPrefix(c.Args[1], "return 'redlock ") { // the marker
+				node.ScriptFlush()
+			}
+			return a
+		})
+		r.connected()
+		node.OnCommand(nil)
+		node.Deny("eval")
+		r.mustUnlock(r.mustLock(r.manager(redlock.Config{}), "a"))
 	})
 }
 

@@ -12,7 +12,8 @@ import (
 type Script struct{ Source string }
 
 // A ScriptSet is a group of scripts that a handshake loads together. It ends with a marker, which is
-// never run and names the others, so one digest shows whether a server has them all.
+// never run and names the others. A server that has the first script and the marker has them all: if its
+// cache was flushed while they were being loaded, it lacks the first.
 type ScriptSet struct {
 	scripts []*Script
 	marker  string // its digest
@@ -50,7 +51,7 @@ func (s *ScriptSet) existsCommands() [][]string {
 	if s == nil {
 		return nil
 	}
-	return [][]string{{"SCRIPT", "EXISTS", s.marker}}
+	return [][]string{{"SCRIPT", "EXISTS", s.digests[s.scripts[0]], s.marker}}
 }
 
 // A scriptState is whether a server had the scripts before the handshake.
@@ -65,9 +66,9 @@ const (
 // parseScriptState interprets the replies to existsCommands.
 func parseScriptState(replies []Reply) scriptState {
 	switch {
-	case len(replies) == 0 || len(replies[0].Items) != 1:
+	case len(replies) == 0 || len(replies[0].Items) != 2:
 		return scriptsUnknown
-	case replies[0].Items[0].N == 1:
+	case replies[0].Items[0].N == 1 && replies[0].Items[1].N == 1:
 		return scriptsPresent
 	}
 	return scriptsMissing
@@ -108,4 +109,23 @@ func (s *ScriptSet) loadAheadLocked(c *conn) {
 	for _, args := range s.loadCommands() {
 		_ = c.sendLocked(&query{args, done}, Background) // the queue is empty
 	}
+}
+
+// Eval runs a script that is not part of the set, during a handshake. A server that has the set has
+// probably seen this script too, so it gets the digest first.
+func (s *Server) Eval(exec Exec, script *Script, args ...string) (Reply, error) {
+	if s.scripts == scriptsPresent {
+		replies, err := exec(append([]string{"EVALSHA", digest(script.Source)}, args...))
+		if err != nil {
+			return Reply{}, err
+		}
+		if !replies[0].HasCode("NOSCRIPT") {
+			return replies[0], nil
+		}
+	}
+	replies, err := exec(append([]string{"EVAL", script.Source}, args...))
+	if err != nil {
+		return Reply{}, err
+	}
+	return replies[0], nil
 }

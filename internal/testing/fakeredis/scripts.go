@@ -117,16 +117,18 @@ func loadOwn(peer *server.Peer, args []string) bool {
 	return true
 }
 
-// scriptExists answers SCRIPT EXISTS for one digest.
+// scriptExists answers SCRIPT EXISTS.
 func (n *Node) scriptExists(peer *server.Peer, args []string) bool {
-	if len(args) != 2 || !strings.EqualFold(args[0], "EXISTS") {
+	if len(args) < 2 || !strings.EqualFold(args[0], "EXISTS") {
 		return false
 	}
-	peer.WriteLen(1)
-	if n.loaded[args[1]] {
-		peer.WriteInt(1)
-	} else {
-		peer.WriteInt(0)
+	peer.WriteLen(len(args) - 1)
+	for _, digest := range args[1:] {
+		if n.loaded[digest] {
+			peer.WriteInt(1)
+		} else {
+			peer.WriteInt(0)
+		}
 	}
 	return true
 }
