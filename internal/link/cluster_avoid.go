@@ -20,7 +20,7 @@ const avoidTime = 3 * time.Second
 var (
 	errAvoided = errors.New("redlock: this member does not reply")
 
-	avoidHooks perClient[*avoidHook]
+	avoidHooks perClient[redis.Client, *avoidHook]
 )
 
 // avoidInReloads keeps a cluster client from loading its slot map from member for a while.

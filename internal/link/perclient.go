@@ -4,18 +4,16 @@ import (
 	"runtime"
 	"sync"
 	"weak"
-
-	"github.com/redis/go-redis/v9"
 )
 
-// A perClient holds what all transports on one client share, without keeping the client alive.
-type perClient[T any] struct {
+// A perClient holds what all transports on one client of type C share, without keeping the client alive.
+type perClient[C, T any] struct {
 	mu     sync.Mutex
-	values map[weak.Pointer[redis.Client]]T // guarded by mu
+	values map[weak.Pointer[C]]T // guarded by mu
 }
 
 // get returns the value for client, which must not refer to it, and reports whether it has just created it.
-func (c *perClient[T]) get(client *redis.Client, create func() T) (value T, created bool) {
+func (c *perClient[C, T]) get(client *C, create func() T) (value T, created bool) {
 	key := weak.Make(client)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -23,14 +21,14 @@ func (c *perClient[T]) get(client *redis.Client, create func() T) (value T, crea
 		return value, false
 	}
 	if c.values == nil {
-		c.values = make(map[weak.Pointer[redis.Client]]T)
+		c.values = make(map[weak.Pointer[C]]T)
 	}
 	c.values[key] = create()
 	runtime.AddCleanup(client, c.forget, key)
 	return c.values[key], true
 }
 
-func (c *perClient[T]) forget(key weak.Pointer[redis.Client]) {
+func (c *perClient[C, T]) forget(key weak.Pointer[C]) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.values, key)

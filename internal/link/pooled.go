@@ -76,7 +76,7 @@ func newPooled(cfg Config, handler Handler, mu *Mutex) *pooled {
 		p.route.Store(newRoute(cfg.Client, cfg.BareClient))
 	}
 	p.balancer = balancerCheck{tasks: &p.calls, early: 2, witness: p.witness}
-	p.masterCheck = newMasterCheck(p.route.Load())
+	p.masterCheck = masterCheckFor(p.route.Load())
 	p.subscriptions = newShardSubscriptions(p)
 	return p
 }
@@ -138,7 +138,9 @@ func (p *pooled) doubtLocked() doubt {
 	return d
 }
 
-func (p *pooled) StatusLocked() Status { return Status{Connected: p.current != nil} }
+func (p *pooled) StatusLocked() Status {
+	return Status{Connected: p.current != nil, Closed: !p.ownsClient && errors.Is(p.downErr, redis.ErrClosed)}
+}
 
 func (p *pooled) DropObsoleteLocked() {
 	p.supervisor.DropObsoleteLocked()

@@ -163,7 +163,7 @@ func (p *pooled) identify(ctx context.Context) (server Server, err error) {
 
 // verifiedMasters holds the last balancerCheck.verified of each client, because some programs create a
 // manager for each request.
-var verifiedMasters perClient[*atomic.Value]
+var verifiedMasters perClient[redis.Client, *atomic.Value]
 
 // witness implements balancerCheck.witness.
 func (p *pooled) witness(ctx context.Context) ([]Reply, error) {

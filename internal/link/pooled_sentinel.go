@@ -2,7 +2,10 @@ package link
 
 import (
 	"context"
+	"sync"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // go-redis's failover clients learn of a failover from one Pub/Sub message. One that misses it keeps
@@ -18,38 +21,66 @@ const (
 // failoverClientAddr is the Options.Addr of a client from redis.NewFailoverClient.
 const failoverClientAddr = "FailoverClient"
 
-// A masterCheck keeps a failover client's view of its master current. The transport's mutex guards it.
+// A masterCheck keeps a failover client's view of its master current. All transports on the client
+// share it, because some programs create a manager for each request.
 type masterCheck struct {
-	refresh
-	waitUntil time.Time // for the query that is running
+	mu        sync.Mutex // guards the fields below
+	startedAt time.Time
+	running   chan struct{} // closed when the query ends; nil if there is none
+	waitUntil time.Time     // for the query that is running
 }
 
-// newMasterCheck returns nil unless the client has its own source for the master's address.
-func newMasterCheck(r *route) *masterCheck {
-	isFailover := r.single != nil && r.single.Options().Addr == failoverClientAddr
-	hasSlotsFunc := r.cluster != nil && r.cluster.Options().ClusterSlots != nil // as a FailoverClusterClient has
-	if isFailover || hasSlotsFunc {
-		return new(masterCheck)
+var (
+	failoverChecks perClient[redis.Client, *masterCheck]
+	slotsChecks    perClient[redis.ClusterClient, *masterCheck]
+)
+
+// masterCheckFor returns nil unless the client has its own source for the master's address.
+func masterCheckFor(r *route) (c *masterCheck) {
+	create := func() *masterCheck { return new(masterCheck) }
+	switch {
+	case r.single != nil && r.single.Options().Addr == failoverClientAddr:
+		c, _ = failoverChecks.get(r.single, create)
+	case r.cluster != nil && r.cluster.Options().ClusterSlots != nil: // as a FailoverClusterClient has
+		c, _ = slotsChecks.get(r.cluster, create)
 	}
-	return nil
+	return c
 }
 
 // checkMaster returns when the client's view of its master is recent.
 func (p *pooled) checkMaster(ctx context.Context) {
-	c := p.masterCheck
-	if c == nil {
+	if p.masterCheck == nil {
 		return
 	}
-	p.mu.Lock()
-	if c.running == nil && time.Since(c.startedAt) > sentinelMaxAge {
-		c.waitUntil = time.Now().Add(sentinelMaxWait)
-	}
-	c.startLocked(p, sentinelInterval, p.queryMaster)
-	running, wait := c.running, time.Until(c.waitUntil)
-	p.mu.Unlock()
-	if running != nil && wait > 0 {
+	if running, wait := p.masterCheck.start(p); running != nil && wait > 0 {
 		sleep(ctx, wait, running)
 	}
+}
+
+// start has p run a query if one is due. It returns the query that is running, and how long to wait for it.
+func (c *masterCheck) start(p *pooled) (running <-chan struct{}, wait time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if age := time.Since(c.startedAt); c.running == nil && age >= sentinelInterval && p.ctx.Err() == nil {
+		c.startedAt = time.Now()
+		c.running = make(chan struct{})
+		if age > sentinelMaxAge {
+			c.waitUntil = c.startedAt.Add(sentinelMaxWait)
+		}
+		p.calls.Go(func() { c.run(p) })
+	}
+	return c.running, time.Until(c.waitUntil)
+}
+
+// run runs a query. Closing p does not cancel it, because other transports rely on it.
+func (c *masterCheck) run(p *pooled) {
+	ctx, cancel := context.WithTimeout(context.Background(), p.cfg.ConnectTimeout)
+	defer cancel()
+	p.queryMaster(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	close(c.running)
+	c.running = nil
 }
 
 // queryMaster makes the client look up its master. A FailoverClient does that for each dial, and then

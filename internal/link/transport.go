@@ -65,6 +65,7 @@ func New(cfg Config, handler Handler, mu *Mutex) Transport {
 // Status describes a transport's connection.
 type Status struct {
 	Connected bool
+	Closed    bool // the user has closed the client, so nothing will ever be sent
 	WillWrite bool // commands are buffered, so [Handler.BeforeWriteLocked] will be called
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
@@ -154,4 +155,45 @@ func TestDrop_Contention(t *testing.T) {
 	must(t, holder.Unlock(t.Context()))
 	must(t, requests.Wait())
 	awaitSubscribers(0)
+}
+
+// A restart guard does not make a new manager send a script.
+func TestDrop_Guard(t *testing.T) {
+	t.Parallel()
+	var s sockets
+	node := parse(t, servers.Start(t, servers.Installed, servers.Options{}).Addr)
+	node.Dialer = s.dial
+	var size int64
+	for i := range 2 {
+		m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}, RestartGuard: time.Minute})
+		must(t, err)
+		if i == 0 {
+			must(t, m.Admit(t.Context()))
+		}
+		before := s.written.Load()
+		must(t, errors.Join(cycle(t.Context(), m, "first"), m.Close(t.Context())))
+		size = s.written.Load() - before
+	}
+	if t.Log("the first lock has sent", size, "bytes"); size >= 1500 {
+		t.Error("that is not under 1500")
+	}
+}
+
+// The managers on a failover client share its queries of the Sentinels, each of which dials the master.
+func TestDrop_FailoverClient(t *testing.T) {
+	t.Parallel()
+	sentinels := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Masters: []string{sentinelMaster}})
+	var dials atomic.Int64
+	node := borrow(t, redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: sentinelMaster, SentinelAddrs: sentinels.Addrs(),
+		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
+			dials.Add(1)
+			return new(net.Dialer).DialContext(ctx, network, address)
+		},
+	}))
+	const managers = 200
+	usePerRequest(t, managers, node, func(m *redlock.Manager) error { return m.Close(t.Context()) })
+	if t.Log(dials.Load(), "dials"); dials.Load() > managers/2 {
+		t.Errorf("that is too many for %d managers", managers)
+	}
 }
