@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"testing"
@@ -58,6 +59,9 @@ func TestDrop(t *testing.T) {
 		},
 		"timeout": func(r *rig, m *redlock.Manager) { r.waitBehindKey(m, time.Hour) },
 		"wait":    func(r *rig, m *redlock.Manager) { r.waitBehindKey(m, time.Second) },
+		"abandoned keys": func(r *rig, m *redlock.Manager) {
+			r.failUnlock(r.mustLock(m, "a", jobToken, redlock.WithTTL(time.Hour)))
+		},
 		"dead node": func(r *rig, m *redlock.Manager) {
 			r.nodes[0].Kill()
 			r.mustUnlock(r.mustLock(m, "a"))
@@ -148,5 +152,19 @@ func TestFirstLock_Bytes(t *testing.T) {
 		if size >= 1500 {
 			t.Errorf("it has sent %d bytes: %v", size, commands)
 		}
+	})
+}
+
+// A release that a closed client can never send does not keep a dropped manager's goroutines, which
+// would fail the bubble.
+func TestDrop_ClosedClient(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		client := r.client(nodeAddress(0), r.net.DialContext)
+		lock := r.mustLock(r.unowned(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}}), "a", redlock.WithNoExpiry())
+		r.must(client.Close())
+		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
+			t.Errorf("got %v", err)
+		}
+		collectUntil(func() bool { return false })
 	})
 }

@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"time"
+	"weak"
 
 	"github.com/redlock-go/redlock/internal/node"
 )
@@ -60,22 +61,10 @@ const minCollectInterval = 2500 * time.Millisecond
 // collectLeftovers starts a task that removes abandoned keys which provably have no holder. Each
 // would otherwise cost the resource a node until it expires, or forever.
 func (m *Manager) collectLeftovers(l *Lock) {
-	if !l.entry.Reusable() {
-		return
+	if l.entry.Reusable() && m.quorum.any(func(n *node.Node) bool { return n.MayHold(l.entry) }) {
+		c := &collector{m: m, lock: l, interval: minCollectInterval + m.cfg.NodeTimeout}
+		c.start(c.interval)
 	}
-	mayHold := func(n *node.Node) bool { return n.MayHold(l.entry) }
-	if !m.quorum.any(mayHold) {
-		return
-	}
-	c := &collector{m: m, lock: l, interval: minCollectInterval + m.cfg.NodeTimeout}
-	m.tasks.Go(func() error {
-		for m.quorum.sleep(m.ctx, c.interval, nil) && m.quorum.any(mayHold) && !l.entry.Expired(time.Now()) {
-			if m.quorum.any(func(n *node.Node) bool { return mayHold(n) && n.Connected() }) {
-				c.pass()
-			}
-		}
-		return nil
-	})
 }
 
 // A collector removes the abandoned keys of one lock. A key has no holder if it is too old to belong
@@ -89,7 +78,38 @@ type collector struct {
 	previousAt time.Time
 }
 
-func (c *collector) pass() {
+// start starts a task that makes passes, the first after delay, while a key may remain.
+func (c *collector) start(delay time.Duration) {
+	m, entry := c.m, c.lock.entry
+	mayHold := func(n *node.Node) bool { return n.MayHold(entry) }
+	reachable := func(n *node.Node) bool { return mayHold(n) && n.Connected() }
+	m.tasks.Go(func() error {
+		for ; m.quorum.sleep(m.ctx, delay, nil) && m.quorum.any(mayHold) && !entry.Expired(time.Now()); delay = c.interval {
+			if m.quorum.any(reachable) && c.pass().won() {
+				c.park()
+				break
+			}
+		}
+		return nil
+	})
+}
+
+// park waits for the next pass without keeping the manager alive. It is for keys on a majority,
+// which only someone else can remove, and which may never expire.
+func (c *collector) park() {
+	c.m.parked.Store(c, nil)
+	self := weak.Make(c)
+	time.AfterFunc(c.interval, func() {
+		if c := self.Value(); c != nil && c.m.calls.enter() {
+			defer c.m.calls.leave()
+			c.m.parked.Delete(c)
+			c.start(0)
+		}
+	})
+}
+
+// pass removes the keys that have no holder, and returns the votes on whether the nodes have the token.
+func (c *collector) pass() tally {
 	m, l := c.m, c.lock
 	start := time.Now()
 	keys := m.read(m.ctx, l.entry.Key)
@@ -110,6 +130,7 @@ func (c *collector) pass() {
 	}
 	c.previous = keys
 	c.previousAt = start
+	return checks.count()
 }
 
 // isOld reports whether the key on node i has lost its expiry, which happens only after a win, or

@@ -39,6 +39,7 @@ type Manager struct {
 	reaper    *reaper
 
 	tokensInUse sync.Map // see acquisition.reserveToken
+	parked      sync.Map // see collector.park
 
 	ctx    context.Context // canceled when Close starts
 	cancel context.CancelFunc

@@ -88,12 +88,12 @@ func (n *Node) update(e *Entry, f func(*claim)) {
 	n.tracker.update(e, f)
 }
 
-// Busy reports whether an acquire or a release is in flight or pending.
+// Busy reports whether an acquire or a release is in flight or pending, and can still be sent.
 func (n *Node) Busy() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.dropExpiredLocked(time.Now())
-	return n.tracker.unsettled > 0
+	return n.tracker.unsettled > 0 && !n.transport.StatusLocked().Closed
 }
 
 // cleanUp forgets expired keys and retries pending releases. It reports whether work remains.
