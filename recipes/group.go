@@ -12,8 +12,18 @@ import (
 const minBatch = 2
 
 // A Group holds the locks on several resources. It is safe for concurrent use.
+//
+// A nil or zero Group, as a mock may return it, has ended, and returns [redlock.ErrNotHeld].
 type Group struct {
 	locks []*redlock.Lock // sorted by resource
+}
+
+// members returns the group's locks, or a zero lock if g is nil or zero.
+func (g *Group) members() []*redlock.Lock {
+	if g == nil || g.locks == nil {
+		return []*redlock.Lock{{}}
+	}
+	return g.locks
 }
 
 // LockAll acquires all resources, waiting for their holders, or returns an error of
@@ -30,7 +40,7 @@ func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts .
 	opts = withOptions(opts, redlock.WithAutoRenew())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // frees the contexts that advance derives
-	g := new(Group)
+	g := &Group{locks: make([]*redlock.Lock, 0, len(resources))}
 	for batch := len(resources); len(g.locks) < len(resources); {
 		missing := resources[len(g.locks):]
 		waited, err := g.advance(ctx, m, missing[:min(batch, len(missing))], opts)
@@ -97,11 +107,16 @@ func DoAll(
 }
 
 // Locks returns the group's locks, sorted by resource.
-func (g *Group) Locks() []*redlock.Lock { return slices.Clone(g.locks) }
+func (g *Group) Locks() []*redlock.Lock {
+	if g == nil {
+		return nil
+	}
+	return slices.Clone(g.locks)
+}
 
 // Err returns nil while all locks are valid, and otherwise the [redlock.Lock.Err] of one that has ended.
 func (g *Group) Err() error {
-	for _, lock := range g.locks {
+	for _, lock := range g.members() {
 		if err := lock.Err(); err != nil {
 			return err
 		}
@@ -113,11 +128,11 @@ func (g *Group) Err() error {
 // stay held until Unlock.
 func (g *Group) Context(parent context.Context) context.Context {
 	ctx := parent
-	for _, lock := range g.locks {
+	for _, lock := range g.members() {
 		ctx = lock.Context(ctx)
 	}
 	return ctx
 }
 
 // Unlock releases all locks that are not released yet, and joins the errors of [redlock.Lock.Unlock].
-func (g *Group) Unlock(ctx context.Context) error { return unlockAll(ctx, g.locks) }
+func (g *Group) Unlock(ctx context.Context) error { return unlockAll(ctx, g.members()) }

@@ -142,3 +142,16 @@ func TestDoAll_ReleaseFails(t *testing.T) {
 		wantErr(t, err, redlock.ErrNoQuorum)
 	})
 }
+
+func TestGroup_Zero(t *testing.T) {
+	for _, g := range []*recipes.Group{nil, {}} {
+		for _, err := range []error{g.Err(), g.Unlock(t.Context()), context.Cause(g.Context(t.Context()))} {
+			if !errors.Is(err, redlock.ErrNotHeld) {
+				t.Errorf("got %v, want ErrNotHeld", err)
+			}
+		}
+		if locks := g.Locks(); len(locks) > 0 {
+			t.Errorf("got the locks %v", locks)
+		}
+	}
+}
