@@ -15,9 +15,12 @@ import (
 
 // A quorum is the fixed set of nodes that vote on every operation.
 type quorum struct {
-	nodes  []*node.Node
-	ctx    context.Context // canceled when the manager closes, which interrupts all waits
-	timers *sync.Pool      // of stopped *time.Timer; a pointer, because the runtime keeps a used pool alive
+	nodes []*node.Node
+	ctx   context.Context // canceled when the manager closes, which interrupts all waits
+
+	// The pools are pointers, because the runtime keeps a used pool alive.
+	timers   *sync.Pool // of stopped *time.Timer
+	sleepers *sync.Pool
 
 	reconnector reconnector
 
@@ -28,6 +31,7 @@ type quorum struct {
 func newQuorum(ctx context.Context, nodes []*node.Node, tasks *errgroup.Group, reconnectTimeout time.Duration) *quorum {
 	q := &quorum{nodes: nodes, ctx: ctx, newCalls: make(limiter, maxRounds), holderCalls: make(limiter, maxRounds)}
 	q.timers = new(sync.Pool)
+	q.sleepers = new(sync.Pool)
 	q.reconnector = reconnector{quorum: q, tasks: tasks, timeout: reconnectTimeout}
 	return q
 }

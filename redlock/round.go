@@ -20,10 +20,9 @@ type round struct {
 
 	mu       sync.Mutex // guards the fields below; callbacks run without it
 	slots    []slot
-	slotBuf  [5]slot // backs slots for the usual quorum sizes
 	tally    tally
 	until    func(tally) bool // what the caller waits for, or nil
-	wake     chan struct{}    // closed once until holds, unless then is set
+	wake     chan struct{}    // gets a value once until holds, unless then is set
 	then     func()           // called once until holds
 	observer func(i int, r *node.Result)
 }
@@ -39,9 +38,7 @@ var noReplyYet = &node.Result{Vote: node.Pending, Err: errors.New("no reply befo
 
 func newRound(q *quorum) *round {
 	n := len(q.nodes)
-	r := &round{quorum: q, start: time.Now(), tally: tally{total: n}}
-	r.slots = slices.Grow(r.slotBuf[:0], n)[:n]
-	return r
+	return &round{quorum: q, start: time.Now(), slots: make([]slot, n), tally: tally{total: n}}
 }
 
 func (r *round) sendTo(i int, op *node.Op) { r.quorum.nodes[i].Send(r.newCall(i, op)) }
@@ -87,7 +84,7 @@ func (r *round) unlockAndSignal() {
 	case reached && then != nil:
 		then()
 	case reached:
-		close(wake)
+		wake <- struct{}{}
 	}
 }
 
@@ -99,22 +96,25 @@ func (r *round) when(until func(tally) bool, then func()) {
 	r.unlockAndSignal()
 }
 
-// reached returns a channel that is closed once the condition holds. It replaces an earlier condition.
-func (r *round) reached(until func(tally) bool) <-chan struct{} {
-	wake := make(chan struct{})
+// signal sends one value on wake, which must have room, once the condition holds. It replaces an earlier condition.
+func (r *round) signal(wake chan struct{}, until func(tally) bool) {
 	r.mu.Lock()
 	r.until = until
 	r.wake = wake
 	r.unlockAndSignal()
+}
+
+// reached is like signal with a new channel, which it returns.
+func (r *round) reached(until func(tally) bool) <-chan struct{} {
+	wake := make(chan struct{}, 1)
+	r.signal(wake, until)
 	return wake
 }
 
 // wait blocks until the condition holds, and returns the tally. Nodes that do not reply in time
 // fail. It returns early if ctx is done or the manager closes.
 func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
-	if r.quorum.await(ctx, t.majority, r.reached(tally.reachKnown)) {
-		r.timeOut(t.majority)
-	}
+	r.awaitReach(ctx, t.majority)
 	if count := r.count(); until(count) {
 		return count
 	}
@@ -126,6 +126,20 @@ func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) ta
 		r.timeOut(t.straggler)
 	}
 	return r.count()
+}
+
+// awaitReach waits until a majority has replied or cannot reply. After the timeout, the silent nodes fail.
+func (r *round) awaitReach(ctx context.Context, timeout time.Duration) {
+	left := timeout
+	if timeout > napTime {
+		if r.nap(ctx, tally.reachKnown) {
+			return
+		}
+		left -= min(time.Since(r.start), napTime) // any more was a pause of this process
+	}
+	if r.quorum.await(ctx, left, r.reached(tally.reachKnown)) {
+		r.timeOut(timeout)
+	}
 }
 
 // waitAtLeastBriefly is like wait, but gives the nodes maxStragglerWait from the start even if ctx is
