@@ -1,13 +1,16 @@
 package link
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // A Mutex guards a transport's queue together with what its handler records about the queued
 // commands, so that both see the same order. Blocking, I/O and calls into upper layers are
 // forbidden while it is held; use AfterUnlock for those.
 type Mutex struct {
 	mu       sync.Mutex
-	deferred []Task
+	deferred *[]Task // nil if there are none
 }
 
 // A Task is work that must not run under a [Mutex].
@@ -16,20 +19,28 @@ type Task interface{ Run() }
 // Lock locks m.
 func (m *Mutex) Lock() { m.mu.Lock() }
 
+// taskLists saves an allocation for each read of replies.
+var taskLists = sync.Pool{New: func() any { return new([]Task) }}
+
 // AfterUnlock makes the next Unlock run t. The caller must hold m.
-func (m *Mutex) AfterUnlock(t Task) { m.deferred = append(m.deferred, t) }
+func (m *Mutex) AfterUnlock(t Task) {
+	if m.deferred == nil {
+		m.deferred = taskLists.Get().(*[]Task)
+	}
+	*m.deferred = append(*m.deferred, t)
+}
 
 // Unlock unlocks m and then runs the deferred tasks in order.
 func (m *Mutex) Unlock() {
-	if len(m.deferred) == 0 {
-		m.mu.Unlock()
+	tasks := m.deferred
+	m.deferred = nil
+	m.mu.Unlock()
+	if tasks == nil {
 		return
 	}
-	tasks := append(make([]Task, 0, 16), m.deferred...)
-	clear(m.deferred)
-	m.deferred = m.deferred[:0]
-	m.mu.Unlock()
-	for _, t := range tasks {
+	for _, t := range *tasks {
 		t.Run()
 	}
+	*tasks = slices.Delete(*tasks, 0, len(*tasks))
+	taskLists.Put(tasks)
 }

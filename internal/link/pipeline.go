@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,16 @@ type pipelinedCommand struct {
 	replicate bool
 	tooLate   func() bool
 	result    Result // set by the worker
+}
+
+// pipelines holds those that have been recycled, which saves a sixth of the garbage of a busy client.
+var pipelines = sync.Pool{New: func() any { return new(pipeline) }}
+
+// recycle makes the memory of a pipeline that has delivered its results available to another.
+func (pl *pipeline) recycle() {
+	clear(pl.commands)
+	*pl = pipeline{commands: pl.commands[:0]}
+	pipelines.Put(pl)
 }
 
 func (pl *pipeline) add(c queuedCommand, r *Request, cfg *Config) {

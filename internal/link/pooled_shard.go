@@ -138,7 +138,8 @@ func (s *shard) work() {
 	}
 }
 
-// finish ends a worker's turn, and reports whether the worker is still needed. pl may be nil.
+// finish ends a worker's turn, and reports whether the worker is still needed. pl may be nil, and
+// must not be used afterwards.
 func (s *shard) finish(pl *pipeline) (needed bool) {
 	p := s.transport
 	p.mu.Lock()
@@ -159,6 +160,7 @@ func (s *shard) finish(pl *pipeline) (needed bool) {
 	s.idle++
 	s.inFlight = slices.DeleteFunc(s.inFlight, isThis)
 	s.deliverLocked(pl)
+	pl.recycle()
 	return true
 }
 
@@ -178,7 +180,8 @@ func (s *shard) next() *pipeline {
 		s.idle++
 		return nil
 	}
-	pl := &pipeline{session: p.current, commands: make([]pipelinedCommand, 0, min(len(s.queue), maxPipelineLength))}
+	pl := pipelines.Get().(*pipeline)
+	pl.session = p.current
 	s.queue = slices.DeleteFunc(s.queue, func(c queuedCommand) bool { return s.takeLocked(pl, c) })
 	if len(pl.commands) == 0 {
 		s.idle++
