@@ -173,6 +173,7 @@ func (s *shard) next() *pipeline {
 	if s.busy {
 		p.mu.Unlock()
 		runtime.Gosched() // lets concurrent callers add their commands
+		runtime.Gosched() // and those that other shards have just woken, which gains a cluster a tenth
 		p.mu.Lock()
 	}
 	s.waking = false
