@@ -77,12 +77,20 @@ func (r *Room) enter(req Request) *waiter {
 	switch {
 	case l.seats < max(l.permits, 1):
 		l.seats++
-		w.own.waiter = w
-		w.granted = &w.own
+		w.granted = w.newSeatLocked()
 	case l.unseated == nil:
 		l.unseated = w
 	}
 	return w
+}
+
+// newSeatLocked returns a seat that no other waiter has had. Most waiters of a long line need none yet.
+func (w *waiter) newSeatLocked() *seat {
+	if w.own == nil {
+		w.own = new(seat)
+	}
+	w.own.waiter = w
+	return w.own
 }
 
 // exit removes a caller from its line.
@@ -95,8 +103,9 @@ func (w *waiter) exit() {
 		abandoned.leaveQueue()
 	}
 	// A seat that has acquired is not inherited, and one without a turn has had no events or timers.
-	if unshared := w.acquired && w.seat == &w.own && w.own.turn == nil; unshared {
-		*w = waiter{wake: w.wake, timer: w.timer}
+	if unshared := w.acquired && w.seat != nil && w.seat == w.own && w.own.turn == nil; unshared {
+		*w.own = seat{}
+		*w = waiter{own: w.own, wake: w.wake, timer: w.timer}
 		room.waiterPool.Put(w)
 	}
 }
@@ -147,7 +156,7 @@ func (l *line) vacateLocked(s *seat, acquired bool) (abandoned *Turn) {
 		return abandoned
 	}
 	if acquired {
-		s = &next.own
+		s = next.newSeatLocked()
 		s.behindHolder = true
 	}
 	l.unseated = next.next

@@ -17,12 +17,12 @@ type waiter struct {
 	// The room's mutex guards these.
 	previous, next *waiter
 	granted        *seat         // nil while it waits for one
+	own            *seat         // the storage of a new seat, or nil
 	outageErr      error         // set to end the wait
 	signaled       bool          // something has changed since it last looked
 	wake           chan struct{} // capacity 1; created when it first sleeps
 
 	// Only the caller's goroutine uses these.
-	own       seat      // the storage of a new seat
 	seat      *seat     // granted, once it has noticed
 	leads     bool      // it is the first of its line, which does the periodic work
 	followed  bool      // another caller is behind it
