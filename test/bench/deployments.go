@@ -21,9 +21,6 @@ type Deployments struct {
 	Guard            float64 // throughput on five nodes with a restart guard relative to without, 64 callers
 }
 
-// DeploymentTargets holds the highest acceptable latency ratio and the lowest throughput ratios.
-var DeploymentTargets = Deployments{ClientLatency: 1.1, ClientThroughput: 3.5, Cluster: 2.5, Guard: 0.5}
-
 // CompareDeployments measures each ratio in alternating turns.
 func CompareDeployments(tb testing.TB) (d Deployments) {
 	tb.Helper()

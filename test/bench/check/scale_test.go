@@ -19,7 +19,7 @@ import (
 const (
 	maxCommands   = 1.0  // times those for a hand-off to one waiter
 	maxWaiter     = 1024 // bytes, beside its goroutine
-	maxRenewed    = 400  // bytes, each of 100,000 locks
+	maxRenewed    = 460  // bytes, each of 100,000 locks; 80 are what five nodes have confirmed
 	maxUneven     = 1.3  // renewals in one second, times the mean
 	renewedLocks  = 100_000
 	renewedTTL    = 30 * time.Second
@@ -100,9 +100,13 @@ func waiterSize(b *testing.B, q *bench.Quorum) float64 {
 	if err != nil {
 		b.Fatal(err)
 	}
+	first, cancel := context.WithCancel(b.Context())
+	defer cancel()
+	go func() { _, _ = q.Manager.Lock(first, "queued") }() // opens the Pub/Sub connections, which all waiters share
 	idle := func(ctx context.Context) { <-ctx.Done() }
 	_ = heapOf(b, idle) // what the runtime keeps for the next goroutines
 	grown := heapOf(b, func(ctx context.Context) { _, _ = q.Manager.Lock(ctx, "queued") }) - heapOf(b, idle)
+	cancel()
 	if err := held.Unlock(context.Background()); err != nil {
 		b.Error(err)
 	}
