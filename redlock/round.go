@@ -131,7 +131,7 @@ func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) ta
 // awaitReach waits until a majority has replied or cannot reply. After the timeout, the silent nodes fail.
 func (r *round) awaitReach(ctx context.Context, timeout time.Duration) {
 	left := timeout
-	if timeout > napTime {
+	if timeout >= 2*napTime { // leaves time for the replies after a pause
 		if r.nap(ctx, tally.reachKnown) {
 			return
 		}
