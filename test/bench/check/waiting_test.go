@@ -64,16 +64,21 @@ func eightProcesses(b *testing.B) {
 // crowd checks that neither the cost nor the order depends on the number of waiting managers.
 func crowd(b *testing.B) {
 	for _, distant := range []bool{false, true} {
-		c := bench.Crowd{
-			Library: bench.RedlockLibrary, Clients: 8, Nodes: bench.Nodes, Distant: distant, Hold: bench.CrowdHold,
+		c := bench.Crowd{Library: bench.RedlockLibrary, Nodes: bench.Nodes, Distant: distant, Hold: bench.CrowdHold}
+		runs := map[int][]bench.CrowdResult{}
+		for _, clients := range []int{8, 128, 128, 8, 8, 128} {
+			c.Clients = clients
+			// The sub-benchmark closes its managers and servers before the next run.
+			b.Run("run", func(b *testing.B) { runs[clients] = append(runs[clients], c.Measure(b)) })
 		}
-		few := c.Measure(b)
-		c.Clients = 128
-		many := c.Measure(b)
-		show("128 managers, one resource", "distant %t: %.0f a second, %.0f with 8", distant, many.PerSecond, few.PerSecond)
-		atLeast(b, "128 managers / 8", many.PerSecond/few.PerSecond, 0.85)
-		atMost(b, "requests per lock and node", many.Requests, 8)
-		atMost(b, "times passed / contenders", float64(many.MostPassed)/128, 2)
+		perSecond := func(r bench.CrowdResult) float64 { return r.PerSecond }
+		few, many := bench.MedianOf(runs[8], perSecond), bench.MedianOf(runs[128], perSecond)
+		show("128 managers, one resource", "distant %t: %.0f a second, %.0f with 8", distant, many, few)
+		atLeast(b, "128 managers / 8", many/few, 0.85)
+		for _, r := range runs[128] {
+			atMost(b, "requests per lock and node", r.Requests, 8)
+			atMost(b, "times passed / contenders", float64(r.MostPassed)/128, 2)
+		}
 	}
 }
 
