@@ -158,9 +158,13 @@ func TestFirstLock_Bytes(t *testing.T) {
 // A release that a closed client can never send does not keep a dropped manager's goroutines, which
 // would fail the bubble.
 func TestDrop_ClosedClient(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	inEach(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
+		"generated token":  {redlock.WithNoExpiry()},
+		"given token":      {redlock.WithTTL(time.Hour), jobToken},
+		"given, no expiry": {redlock.WithNoExpiry(), jobToken},
+	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		client := r.client(nodeAddress(0), r.net.DialContext)
-		lock := r.mustLock(r.unowned(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}}), "a", redlock.WithNoExpiry())
+		lock := r.mustLock(r.unowned(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}}), "a", opts...)
 		r.must(client.Close())
 		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)

@@ -81,7 +81,7 @@ type collector struct {
 // start starts a task that makes passes, the first after delay, while a key may remain.
 func (c *collector) start(delay time.Duration) {
 	m, entry := c.m, c.lock.entry
-	mayHold := func(n *node.Node) bool { return n.MayHold(entry) }
+	mayHold := func(n *node.Node) bool { return n.MayHold(entry) && !n.ClientClosed() }
 	reachable := func(n *node.Node) bool { return mayHold(n) && n.Connected() }
 	m.tasks.Go(func() error {
 		for ; m.quorum.sleep(m.ctx, delay, nil) && m.quorum.any(mayHold) && !entry.Expired(time.Now()); delay = c.interval {

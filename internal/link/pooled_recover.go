@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // A failure is the command's own, or the pool is full, or the route to the server is suspect. This
@@ -139,6 +141,9 @@ func (s *shard) recover(session *pooledSession) {
 		err := s.probeMaster(session)
 		if err == nil {
 			break
+		}
+		if errors.Is(err, redis.ErrClosed) { // not the fault of one master
+			session.end(err)
 		}
 		p.mu.Lock()
 		if p.current == session {

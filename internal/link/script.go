@@ -12,8 +12,8 @@ import (
 type Script struct{ Source string }
 
 // A ScriptSet is a group of scripts that a handshake loads together. It ends with a marker, which is
-// never run and names the others. A server that has the first script and the marker has them all: if its
-// cache was flushed while they were being loaded, it lacks the first.
+// never run and names the others. A server that has the first script and the marker is taken to have them
+// all. If its cache was flushed while they were being loaded, it lacks the first.
 type ScriptSet struct {
 	scripts []*Script
 	marker  string // its digest

@@ -161,6 +161,13 @@ func (n *Node) Connected() bool {
 	return n.transport.StatusLocked().Connected
 }
 
+// ClientClosed reports whether the user has closed the node's client, so that nothing more can be sent.
+func (n *Node) ClientClosed() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.transport.StatusLocked().Closed
+}
+
 const scanCount = 500 // keys per SCAN, few enough not to delay the server's other clients
 
 var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)

@@ -6,7 +6,7 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 )
 
-// lineLinger is how long a contended line outlives its callers. A caller that returns meanwhile
+// lineLinger is how long a contended line usually outlives its callers. A caller that returns meanwhile
 // finds its subscription in place, and knows that it must go to the back of the queue.
 const lineLinger = time.Second
 

@@ -127,6 +127,26 @@ func TestDrop(t *testing.T) {
 			}
 		})
 	}
+	t.Run("closed cluster client", func(t *testing.T) {
+		start := s.footprint()
+		for i := range 10 {
+			client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs()})
+			m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
+			must(t, err)
+			lock, err := m.TryLock(t.Context(), fmt.Sprint("closed", i), redlock.WithNoExpiry())
+			must(t, err)
+			must(t, client.Close())
+			if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("got %v", err)
+			}
+		}
+		eventually(t, func() error {
+			if now := s.footprint(); now.goroutines > start.goroutines {
+				return fmt.Errorf("the process has %d goroutines, and started with %d", now.goroutines, start.goroutines)
+			}
+			return nil
+		})
+	})
 }
 
 // Requests that contend, each with a manager of its own, need no garbage collection to close their connections.
