@@ -29,8 +29,8 @@ const (
 // -benchtime says.
 func BenchmarkBounds(b *testing.B) {
 	b.Run("one-caller", oneCaller)
-	b.Run("64-callers", throughput{callers: 64, redsync: 10, rueidislock: 3, ceiling: 0.75}.check)
-	b.Run("1024-callers", throughput{callers: 1024, redsync: 14, rueidislock: 4, ceiling: 0.85}.check)
+	b.Run("64-callers", throughput{callers: 64, redsync: 10, rueidislock: 3, ceiling: 0.72}.check)
+	b.Run("1024-callers", throughput{callers: 1024, redsync: 14, rueidislock: 4, ceiling: 0.76}.check)
 	b.Run("fence", fence)
 	b.Run("faults", faults)
 	b.Run("hand-off", handOff)

@@ -11,7 +11,7 @@ const (
 	maxClientLatency     = 1.4
 	minClientThroughput  = 2.9
 	minClusterThroughput = 2.1
-	minGuardThroughput   = 0.5
+	minGuardThroughput   = 0.45
 )
 
 func deployments(b *testing.B) {

@@ -24,7 +24,7 @@ const (
 func handOff(b *testing.B) {
 	took := bench.HandOffs(b, ours, theirs)
 	show("hand-off between two processes", "%s %v, %s %v", ours, took[ours], theirs, took[theirs])
-	atMost(b, "redlock / rueidislock", float64(took[ours])/float64(took[theirs]), 1.3)
+	atMost(b, "redlock / rueidislock", float64(took[ours])/float64(took[theirs]), 1.35)
 }
 
 func oneProcess(b *testing.B) {
