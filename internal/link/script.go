@@ -112,15 +112,19 @@ func (s *ScriptSet) loadAheadLocked(c *conn) {
 }
 
 // Eval runs a script that is not part of the set, during a handshake. A server that has the set has
-// probably seen this script too, so it gets the digest first.
+// probably seen this script too, so it gets the digest first. An ACL that denies EVAL fails the call even
+// then, or nobody would notice it before the server's next restart.
 func (s *Server) Eval(exec Exec, script *Script, args ...string) (Reply, error) {
 	if s.scripts == scriptsPresent {
-		replies, err := exec(append([]string{"EVALSHA", digest(script.Source)}, args...))
-		if err != nil {
+		trial := []string{"EVAL", "return 1", "0", ""} // the argument is for hooks that expect a key
+		replies, err := exec(trial, append([]string{"EVALSHA", digest(script.Source)}, args...))
+		switch {
+		case err != nil:
 			return Reply{}, err
-		}
-		if !replies[0].HasCode("NOSCRIPT") {
+		case replies[0].Kind == KindError:
 			return replies[0], nil
+		case !replies[1].HasCode("NOSCRIPT"):
+			return replies[1], nil
 		}
 	}
 	replies, err := exec(append([]string{"EVAL", script.Source}, args...))
