@@ -110,6 +110,7 @@ func testOrder(t *testing.T, d deployment, opts ...redlock.LockOption) {
 		cfg.Owner = fmt.Sprint("waiter-", i)
 		want = append(want, cfg.Owner)
 		m := openConfig(t, cfg)
+		must(t, m.Ping(t.Context())) // one node offers a permit, and passes over a waiter that is still connecting to it
 		go func() {
 			results <- m.Do(t.Context(), t.Name(), func(context.Context, *redlock.Lock) error {
 				served <- cfg.Owner
