@@ -50,6 +50,7 @@ func TestCluster_OneVote(t *testing.T) {
 func TestExtend_KeepsLongerTTL(t *testing.T) {
 	onBoth(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
+		passTime(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
 		want := r.nodes[0].PTTL("a")
 		r.must(lock.Extend(t.Context(), time.Second))
 		if got := r.nodes[0].PTTL("a"); got != want {

@@ -17,10 +17,16 @@ end
 local left, ttl = redis.call('PTTL', KEYS[1]), tonumber(ARGV[2])
 if ttl < 0 then
   redis.call('PERSIST', KEYS[1])
-elseif left >= 0 and ttl > 0 then
-  -- Write even if nothing changes, because WAIT covers only writes.
-  redis.call('PEXPIRE', KEYS[1], math.max(left, ttl))
-else
+elseif left < 0 or ttl == 0 then
   return replica_error(true) or 1
+elseif left < ttl then
+  redis.call('PEXPIRE', KEYS[1], ttl)
+else
+  -- Write although nothing changes, because WAIT covers only writes. KEEPTTL is exact, whereas PTTL
+  -- rounds down on a server with a finer clock. But only PEXPIRE works when memory is full.
+  local reply = redis.pcall('SET', KEYS[1], value, 'KEEPTTL')
+  if type(reply) == 'table' and reply.err then
+    redis.call('PEXPIRE', KEYS[1], left)
+  end
 end
 return 1

@@ -16,7 +16,7 @@ if rejected then
   return rejected
 end
 local left = redis.call('PTTL', KEYS[1])
-if left == -1 or left > tonumber(ARGV[2]) then
+if left == -1 or left >= tonumber(ARGV[2]) then
   redis.call('SET', KEYS[1], ARGV[3], 'KEEPTTL')
 else
   redis.call('SET', KEYS[1], ARGV[3], 'PX', ARGV[2])

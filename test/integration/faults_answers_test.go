@@ -88,6 +88,22 @@ func TestAServerThatAnswersWithErrorsCostsItsVoteAndSaysWhy(t *testing.T) {
 	}
 }
 
+// A server whose memory is full grants no new lock, but still extends and releases those that it has.
+func TestExtend_FullMemory(t *testing.T) {
+	t.Parallel()
+	q := own(t, 1, servers.Options{})
+	lock, err := q.manager(t, redlock.Config{}).TryLock(t.Context(), q.resource(t), redlock.WithTTL(time.Minute))
+	must(t, err)
+	defer grievances["OOM"].begin(t, q.servers[0])()
+	for _, ttl := range []time.Duration{time.Hour, time.Minute} {
+		must(t, lock.Extend(t.Context(), ttl))
+		if left := q.servers[0].Client.PTTL(t.Context(), lock.Resource()).Val(); left <= time.Minute {
+			t.Errorf("after Extend(%v): PTTL = %v, want about an hour", ttl, left)
+		}
+	}
+	must(t, lock.Unlock(t.Context()))
+}
+
 // commands is a grievance that commands make, separated by |, and one takes
 // away.
 func commands(begin, end string) func(t *testing.T, s *servers.Server) func() {
