@@ -130,21 +130,26 @@ func (s *simulation) checkHoldsLocked() {
 	}
 }
 
-// checkKeysLocked finds a lock that a rival could acquire, even if none tries.
+// checkKeysLocked finds a lock that a rival could acquire, now or before its validity ends,
+// even if none tries.
 func (s *simulation) checkKeysLocked(h *simHold) {
+	needed := h.Remaining() // first, because a renewal prolongs the keys before the validity
+	if h.ttl == 0 {
+		needed = 0
+	}
 	copies := 0
 	for i, n := range s.nodes {
 		s.checkRetentionLocked(h, n)
-		switch n.token(h.key) {
-		case h.Token():
+		switch token := n.token(h.key); {
+		case token == h.Token() && n.keeps(h.key, needed):
 			copies++
-		case "":
-		default:
+		case token != h.Token() && token != "":
 			h.blocked[i] = time.Now()
 		}
 	}
 	if copies < s.quorum() && !s.dataLostLocked(h) && h.Valid() {
-		s.failLocked(simQuorum, "%s is valid on %d nodes: %s", h.name(), copies, s.describe(h.key))
+		s.failLocked(simQuorum, "%s is valid for %v, but only %d nodes keep it so long: %s",
+			h.name(), needed, copies, s.describe(h.key))
 	}
 }
 

@@ -13,6 +13,7 @@ type simNode struct {
 	*fakeredis.Node
 	simHealth
 	index     int
+	clockRate float64
 	noKill    bool                      // whether it denies CLIENT KILL
 	restarted time.Time                 // when this incarnation started
 	wiped     time.Time                 // when the node last lost its data
@@ -41,13 +42,20 @@ func (n *simNode) token(key string) string {
 	return token
 }
 
+// keeps reports whether key exists and does not expire within d of true time.
+func (n *simNode) keeps(key string, d time.Duration) bool {
+	left := n.PTTL(key)
+	return left == -1 || float64(left) >= float64(d)*n.clockRate
+}
+
 func (s *simulation) startNodes(rng simRand) {
 	for i := range simPick(rng, 3, 3, 5) {
 		n := &simNode{
 			Node: s.net.Start(s.t, nodeAddress(i)), index: i,
 			admitted: make(map[*simService]bool), seen: make(map[*simService]time.Time),
+			clockRate: 1 + 0.009*rng.Float64(), // within the default DriftFactor
 		}
-		n.SetClockRate(1 + 0.009*rng.Float64()) // within the default DriftFactor
+		n.SetClockRate(n.clockRate)
 		if rng.chance(0.5) {
 			s.logf("node %d denies CLIENT KILL", i)
 			n.noKill = true
