@@ -58,33 +58,10 @@ func (p pool) awaitWrites(ctx context.Context) error {
 	return p.probe(ctx, "EVAL", "return 1", "0", "") // the argument is for hooks that expect a key
 }
 
-// maxNewPings is how many new connections pingNew tries, one every tick. A failover client looks up
-// its master for each, on a connection that may be dead.
-const maxNewPings = 3
-
-// pingNew pings the server on a new connection, and returns how long that took.
+// pingNew pings the server on a new connection, and returns how long that took. It hedges, because a
+// failover client first looks up its master, on a connection that may be dead.
 func (p pool) pingNew(ctx context.Context) (took time.Duration, err error) {
-	type result struct {
-		took time.Duration
-		err  error
-	}
-	results := make(chan result, maxNewPings)
-	for started := 0; ; started++ {
-		if started < maxNewPings {
-			start := time.Now()
-			p.calls.Go(func() {
-				err := p.pingAside(ctx)
-				results <- result{time.Since(start), err}
-			})
-		}
-		select {
-		case r := <-results:
-			return r.took, r.err
-		case <-ctx.Done():
-			return 0, ctx.Err()
-		case <-time.After(tick):
-		}
-	}
+	return hedge{calls: p.calls, limit: 3, delay: minHedgeDelay}.run(ctx, func() error { return p.pingAside(ctx) })
 }
 
 // pingAside pings on the connection of a subscription, which is not part of the pool.

@@ -16,6 +16,14 @@ const (
 	sentinelInterval = time.Second
 	sentinelMaxAge   = 1500 * time.Millisecond // after that, commands wait for the next query
 	sentinelMaxWait  = 250 * time.Millisecond  // Sentinels that are down do not stop the master
+
+	// sentinelPatience outlasts a default client's retries. go-redis turns from a silent Sentinel to
+	// another only after these, and only if the context is still alive.
+	sentinelPatience = 2 * time.Minute
+
+	// maxSentinelCalls is how many dead connections to the Sentinel a query can pass over. The client
+	// keeps one for each dial that has overlapped with another.
+	maxSentinelCalls = 8
 )
 
 // failoverClientAddr is the Options.Addr of a client from redis.NewFailoverClient.
@@ -28,6 +36,7 @@ type masterCheck struct {
 	startedAt time.Time
 	running   chan struct{} // closed when the query ends; nil if there is none
 	waitUntil time.Time     // for the query that is running
+	took      time.Duration // the last query
 }
 
 var (
@@ -67,32 +76,40 @@ func (c *masterCheck) start(p *pooled) (running <-chan struct{}, wait time.Durat
 		if age > sentinelMaxAge {
 			c.waitUntil = c.startedAt.Add(sentinelMaxWait)
 		}
-		p.calls.Go(func() { c.run(p) })
+		delay := min(max(2*c.took, minHedgeDelay), sentinelInterval)
+		p.calls.Go(func() { c.run(p, delay) })
 	}
 	return c.running, time.Until(c.waitUntil)
 }
 
 // run runs a query. Closing p does not cancel it, because other transports rely on it.
-func (c *masterCheck) run(p *pooled) {
-	ctx, cancel := context.WithTimeout(context.Background(), p.cfg.ConnectTimeout)
+func (c *masterCheck) run(p *pooled, hedgeDelay time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), sentinelPatience)
 	defer cancel()
-	p.queryMaster(ctx)
+	r := p.route.Load()
+	query := hedge{calls: &p.calls, limit: maxSentinelCalls, delay: hedgeDelay}
+	took, err := query.run(context.Background(), func() error { return r.queryMaster(ctx) })
+	if err == nil && r.cluster != nil {
+		r.reloadSlots(ctx) // not hedged, because go-redis joins concurrent reloads
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.took = took
 	close(c.running)
 	c.running = nil
 }
 
 // queryMaster makes the client look up its master. A FailoverClient does that for each dial, and then
 // closes its connections to any other server.
-func (p *pooled) queryMaster(ctx context.Context) {
-	r := p.route.Load()
+func (r *route) queryMaster(ctx context.Context) error {
 	if r.cluster != nil {
-		r.reloadSlots(ctx)
-		return
+		_, err := r.cluster.Options().ClusterSlots(ctx)
+		return err
 	}
 	options := r.single.Options()
-	if conn, err := options.Dialer(ctx, options.Network, options.Addr); err == nil {
-		_ = conn.Close()
+	conn, err := options.Dialer(ctx, options.Network, options.Addr)
+	if err != nil {
+		return err
 	}
+	return conn.Close()
 }

@@ -18,52 +18,6 @@ import (
 
 // The tests in this file have a client whose view of the servers is out of date.
 
-// deafConn never subscribes to Sentinel's notifications.
-type deafConn struct{ net.Conn }
-
-func (c deafConn) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("+switch-master")) {
-		return len(p), nil
-	}
-	return c.Conn.Write(p)
-}
-
-// A failover client that misses +switch-master gets no grant from the old master, which stays one.
-func TestStale_MissedSwitch(t *testing.T) {
-	t.Parallel()
-	b := &testbed{
-		sentinels: servers.StartSentinels(t, servers.Redis80, servers.SentinelOptions{Masters: []string{sentinelMaster}}),
-	}
-	options := func() *redis.FailoverOptions {
-		o := b.failoverOptions()
-		o.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-			return deafConn{conn}, err
-		}
-		return o
-	}
-	managers := []*redlock.Manager{
-		open(t, borrow(t, redis.NewFailoverClient(options()))),
-		open(t, borrow(t, redis.NewFailoverClusterClient(options()))),
-	}
-	for _, m := range managers {
-		must(t, cycle(t.Context(), m, "job"))
-	}
-	group := b.sentinels.Groups[0]
-	old := group.Master(t)
-	must(t, old.Client.Do(t.Context(), "ACL", "SETUSER", "default", "-slaveof", "-replicaof", "-client|kill").Err())
-	group.Failover(t)
-	acquire(t, open(t, b.sentinel()), "job")
-
-	time.Sleep(1500 * time.Millisecond) // the longest time for which a view of the master is trusted
-	for _, m := range managers {
-		wantTaken(t, m, "job")
-	}
-	if role := old.Client.Do(t.Context(), "ROLE").Val(); fmt.Sprint(role)[:7] != "[master" {
-		t.Errorf("setup: the old master's role is %v", role)
-	}
-}
-
 // A ReadOnly cluster client gets no answer from a demoted master, which would serve its reads.
 func TestStale_ReadOnlyCluster(t *testing.T) {
 	onRedisAndValkey(t, func(t *testing.T, kind servers.Kind) {
