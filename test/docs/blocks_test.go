@@ -122,7 +122,7 @@ func try(t *testing.T, line string) error {
 	}
 	shell := exec.CommandContext(t.Context(), "sh", "-c", line)
 	shell.Dir = root
-	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=off", "GOFLAGS=")
+	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=", "GOFLAGS=")
 	out, err := shell.CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), wanted) {
 		return fmt.Errorf("%v\n%s", err, out)
