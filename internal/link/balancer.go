@@ -67,20 +67,22 @@ func (b *balancerCheck) run(ctx context.Context, describe func() (*Server, error
 	return nil
 }
 
-// summon starts n witnesses. Each sends the run_id of the master that it has reached, or "".
+// summon starts n witnesses, which send the result of identify.
 func (b *balancerCheck) summon(ctx context.Context, n int) chan string {
 	masters := make(chan string, n)
 	for range n {
-		b.tasks.Go(func() {
-			replies, err := b.witness(ctx)
-			if err != nil || role(&replies[1]) == "replica" {
-				masters <- ""
-			} else {
-				masters <- replies[0].infoField("run_id")
-			}
-		})
+		b.tasks.Go(func() { masters <- b.identify(ctx) })
 	}
 	return masters
+}
+
+// identify returns the run_id of the master that a witness reaches, or "". It is safe for concurrent use.
+func (b *balancerCheck) identify(ctx context.Context) string {
+	replies, err := b.witness(ctx)
+	if err != nil || role(&replies[1]) == "replica" {
+		return ""
+	}
+	return replies[0].infoField("run_id")
 }
 
 // agree reports whether no witness has reached another master. One that fails or is slow is no evidence,

@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"testing"
 	"time"
@@ -32,6 +33,7 @@ func (quiet) Printf(context.Context, string, ...any) {}
 
 func TestMain(m *testing.M) {
 	redis.SetLogger(quiet{})
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: zone.dial}
 	code := m.Run()
 	// Closing a client from NewFailoverClusterClient does not end its subscription to Sentinel.
 	leaks := []goleak.Option{

@@ -1,0 +1,70 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+)
+
+// A host name can move to another master while the old one stays a master and keeps its connections.
+// New processes would then lock on one server, and running ones on the other. Nothing on the
+// connection shows that, so the name is looked up again.
+
+var errNameMoved = errors.New("the host name now leads to another master")
+
+// ownsName reports whether the address has a host name that the transport resolves itself.
+func (d *direct) ownsName() bool {
+	_, err := netip.ParseAddr(hostOf(d.cfg.Address))
+	return err != nil && d.cfg.Network == "tcp" && d.cfg.Dialer == nil && !d.anyServer
+}
+
+// watchName returns errNameMoved when new connections reach another master than c, or nil when c has
+// ended. It dials only after the name's addresses have changed, which alone is no evidence: a proxy
+// may have many, and list only some.
+func (d *direct) watchName(c *conn) error {
+	remote, isTCP := c.RemoteAddr().(*net.TCPAddr)
+	if !isTCP || c.server.RunID == "" {
+		return nil
+	}
+	known := []netip.Addr{remote.AddrPort().Addr()} // these lead to the server of c
+	for {
+		sleep(c.ctx, checkInterval, nil)
+		if c.ctx.Err() != nil {
+			return nil
+		}
+		current := d.lookUp(c.ctx)
+		if len(current) == 0 || overlap(current, known) {
+			continue
+		}
+		switch d.currentMaster(c.ctx) {
+		case "": // keep a connection that works until there is a better one
+		case c.server.RunID:
+			known = append(known[:1], current...)
+		default:
+			return errNameMoved
+		}
+	}
+}
+
+// lookUp returns the addresses of the host name, or none if that fails.
+func (d *direct) lookUp(ctx context.Context) []netip.Addr {
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.ConnectTimeout)
+	defer cancel()
+	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", hostOf(d.cfg.Address))
+	return addresses
+}
+
+// currentMaster returns the run_id of the master that a new connection reaches, or "".
+func (d *direct) currentMaster(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.ConnectTimeout)
+	defer cancel()
+	return d.balancer.identify(ctx)
+}
+
+func overlap(a, b []netip.Addr) bool {
+	return slices.ContainsFunc(a, func(x netip.Addr) bool {
+		return slices.ContainsFunc(b, func(y netip.Addr) bool { return x.Unmap() == y.Unmap() })
+	})
+}
