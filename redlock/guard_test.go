@@ -21,6 +21,23 @@ func (r *rig) mustLackQuorum(m *redlock.Manager) {
 	}
 }
 
+// The quarantine begins with the restart, also while a manager on the application's clients is idle.
+func TestGuard_IdleClient(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		cfg := guardOf(10*time.Second, "")
+		for i := range r.nodes {
+			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.client(nodeAddress(i), r.net.DialContext)))
+		}
+		m := r.manager(cfg)
+		r.must(m.Admit(t.Context()))
+		for _, n := range r.nodes {
+			n.StartEmpty()
+			passTime(cfg.RestartGuard + 3*time.Second)
+		}
+		r.mustLock(m, "a")
+	})
+}
+
 // Until Admit completes the raising of a guard, no key outlasts the old one.
 func TestGuard_Raise(t *testing.T) {
 	bubble(t, 3, guardOf(time.Second, ""), func(t *testing.T, r *rig) {

@@ -40,6 +40,7 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 				}
 			},
 			OnReturn: m.scheduler.hastenAll,
+			Watchful: m.watchful(),
 		}
 		cfg.Settings.ConnectTimeout = cmp.Or(cfg.Settings.ConnectTimeout, defaultConnectTimeout)
 		if len(cfg.Settings.Sentinels) > 0 {
@@ -48,6 +49,18 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 		nodes = append(nodes, node.New(cfg))
 	}
 	return nodes
+}
+
+// watchful returns the condition under which a restart must be noticed at once: a quarantine begins
+// only then, and so does the repair of renewed locks, which has to end before the next node restarts.
+func (m *Manager) watchful() func() bool {
+	switch {
+	case m.cfg.RestartGuard > 0:
+		return func() bool { return true }
+	case len(m.cfg.Nodes) > 1:
+		return m.scheduler.hasRenewals
+	}
+	return nil
 }
 
 // reconnectTimeout returns how long a call waits for new connections. An explicit NodeTimeout bounds

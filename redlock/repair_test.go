@@ -71,6 +71,37 @@ func TestRepair_AfterContention(t *testing.T) {
 	})
 }
 
+// A renewed lock survives a rolling restart between two renewals, which no command of its own notices.
+func TestRepair_RestartsBetweenRenewals(t *testing.T) {
+	onBoth(t, 3, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
+		for _, n := range r.nodes {
+			n.Kill()
+			passTime(100 * time.Millisecond)
+			n.StartEmpty()
+			passTime(2 * time.Second)
+			r.mustHave("a", 3)
+		}
+		r.mustUnlock(lock)
+	})
+}
+
+// A manager sends nothing through the application's clients while it has no lock to repair.
+func TestRepair_IdleClient(t *testing.T) {
+	onClients(t, 3, func(t *testing.T, r *rig) {
+		r.mustLock(r.Manager, "plain", redlock.WithTTL(time.Hour))
+		renewed := r.mustLock(r.Manager, "renewed", redlock.WithAutoRenew())
+		passTime(time.Minute)
+		r.mustUnlock(renewed)
+		passTime(time.Second)
+		before := len(r.nodes[0].Commands())
+		passTime(time.Minute)
+		if sent := r.nodes[0].Commands()[before:]; len(sent) > 0 {
+			t.Errorf("an idle manager sent %v", sent)
+		}
+	})
+}
+
 // Renewed locks spread to a node that returns, at a limited pace.
 func TestRepair_NodeReturns(t *testing.T) {
 	const locks = 300

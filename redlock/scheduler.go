@@ -22,6 +22,7 @@ type scheduler struct {
 
 	mu       sync.Mutex // guards the fields below; only a lease's mutex may be taken while it is held
 	locks    lockHeap
+	renewed  int // how many of them have automatic renewal
 	timer    *time.Timer
 	firesAt  time.Duration // 0 if the timer is not set
 	lastSlot time.Duration // of a renewal that was brought forward
@@ -49,6 +50,7 @@ func (s *scheduler) setLocked(l *Lock, now, dueAt time.Duration) {
 		heap.Fix(&s.locks, int(l.lease.heapIndex))
 	} else {
 		heap.Push(&s.locks, l)
+		s.countLocked(l, 1)
 	}
 	if s.firesAt != 0 && s.firesAt <= dueAt {
 		return
@@ -90,7 +92,21 @@ func (s *scheduler) remove(l *Lock) {
 	defer s.mu.Unlock()
 	if s.locks.contains(l) {
 		heap.Remove(&s.locks, int(l.lease.heapIndex))
+		s.countLocked(l, -1)
 	}
+}
+
+func (s *scheduler) countLocked(l *Lock, change int) {
+	if l.lease.autoRenew {
+		s.renewed += change
+	}
+}
+
+// hasRenewals reports whether a renewal is scheduled.
+func (s *scheduler) hasRenewals() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.renewed > 0
 }
 
 // stop stops the timer, which would keep a closed manager in memory.
@@ -122,6 +138,7 @@ func (s *scheduler) popDue() *Lock {
 		s.timer.Reset(wait)
 		return nil
 	}
+	s.countLocked(s.locks[0], -1)
 	return heap.Pop(&s.locks).(*Lock)
 }
 

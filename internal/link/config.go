@@ -32,6 +32,10 @@ type Config struct {
 
 	ConnectTimeout time.Duration // for dial, TLS, handshake and barrier together
 	ReplyTimeout   time.Duration // a connection that owes a reply and is silent for this long is dead
+
+	// Watchful reports whether a restart of the server must be noticed while no commands are sent. It may
+	// be nil, and must not block. Only a client's pool needs it, because that hides the loss of a connection.
+	Watchful func() bool
 }
 
 // A Resolver finds a server whose address can change.

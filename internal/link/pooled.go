@@ -52,6 +52,7 @@ type pooledSession struct {
 	// The transport's mutex guards these.
 	worked    bool
 	recovered bool // a shard has, and the handler does not know yet
+	beating   bool // a heartbeat has no result yet
 	checkedAt time.Time
 }
 
@@ -249,7 +250,7 @@ func (p *pooled) runSession() (worked bool, err error) {
 func (p *pooled) serve(s *pooledSession) {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	for {
+	for ticks := 1; ; ticks++ {
 		p.route.Load().findGaps(s.ctx)
 		p.subscriptions.follow(s)
 		select {
@@ -257,6 +258,9 @@ func (p *pooled) serve(s *pooledSession) {
 			p.handler.Tick()
 			if recovered := p.tickShards(s); recovered {
 				p.handler.Up()
+			}
+			if ticks%int(heartbeatInterval/tick) == 0 {
+				p.heartbeat(s)
 			}
 		case <-s.ctx.Done():
 			return

@@ -39,7 +39,8 @@ type Config struct {
 	// The callbacks must not block.
 	Log      func(level slog.Level, msg string, args ...any)
 	OnHealth func(downErr error, previousStateLasted time.Duration)
-	OnReturn func() // the node votes again, and may lack the keys of held locks
+	OnReturn func()      // the node votes again, and may lack the keys of held locks
+	Watchful func() bool // see link.Config
 }
 
 // A Node is one voter. It is safe for concurrent use.
@@ -85,6 +86,7 @@ func New(cfg Config) *Node {
 		ReplicaTimeout: cfg.ReplicaTimeout,
 		ConnectTimeout: s.ConnectTimeout,
 		ReplyTimeout:   cfg.ReplyTimeout,
+		Watchful:       cfg.Watchful,
 	}, &health{node: n, warned: make(map[string]bool)}, &n.mu)
 	return n
 }
