@@ -146,6 +146,9 @@ func (c *Config) maxTTL() time.Duration { return cmp.Or(c.RestartGuard, node.Max
 
 // usableTTL rounds ttl up to whole milliseconds, and rejects one that is too long or leaves no validity.
 func (c *Config) usableTTL(ttl time.Duration) (time.Duration, error) {
+	if c.RestartGuard > 0 && ttl > c.RestartGuard {
+		return 0, configErrorf("ttl", "expected %v at most, got %v; lower it or raise restart_guard", c.RestartGuard, ttl)
+	}
 	if ttl > c.maxTTL() {
 		return 0, configErrorf("ttl", "expected %v at most, got %v", c.maxTTL(), ttl)
 	}

@@ -171,9 +171,9 @@ func (m *Manager) Held() []*Lock {
 	return slices.DeleteFunc(m.held.all(), func(l *Lock) bool { return !l.Valid() })
 }
 
-// Ping checks that every node is reachable and runs scripts; on a cluster, it checks one master.
-// It returns the *[ConfigError] of a
-// misconfigured node if there is one, and [ErrNoQuorum] if no majority replies.
+// Ping asks every node to run a script; on a cluster, it asks one master. It returns the
+// *[ConfigError] of a misconfigured node if there is one, and [ErrNoQuorum] if no majority replies
+// or is out of quarantine. A minority that is down is no error, and [Node.Replicas] is not checked.
 func (m *Manager) Ping(ctx context.Context) error {
 	if err := m.begin(); err != nil {
 		return err

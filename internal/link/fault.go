@@ -53,7 +53,7 @@ func (cfg *Config) explain(err error) error {
 	case errors.Is(err, errTLSHandshake):
 		hint = " (perhaps it does not use TLS)"
 	case reached && isDisconnect(err):
-		hint = " (perhaps it requires TLS or a client certificate)"
+		hint = " (perhaps it requires TLS or a client certificate, or has just stopped)"
 	}
 	if isTimeout(err) {
 		return fmt.Errorf("no connection within %v%s", cfg.ConnectTimeout, hint)

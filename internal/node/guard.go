@@ -21,7 +21,7 @@ type quarantine struct {
 type quarantineError struct{ until string }
 
 func (e *quarantineError) Error() string {
-	return "quarantined until " + e.until + ": the server restarted and may have lost locks"
+	return "quarantined until " + e.until + ": the server restarted and may have lost locks, or is new to the guard"
 }
 
 // check returns an error while the server is quarantined.
