@@ -54,9 +54,7 @@ func ignoreReply(err error) error {
 }
 
 // awaitWrites returns nil when the server executes writes. CLIENT PAUSE holds back every script.
-func (p pool) awaitWrites(ctx context.Context) error {
-	return p.probe(ctx, "EVAL", "return 1", "0", "") // the argument is for hooks that expect a key
-}
+func (p pool) awaitWrites(ctx context.Context) error { return p.probe(ctx, emptyScriptCommand...) }
 
 // pingNew pings the server on a new connection, and returns how long that took. It hedges, because a
 // failover client first looks up its master, on a connection that may be dead.

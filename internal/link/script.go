@@ -111,13 +111,15 @@ func (s *ScriptSet) loadAheadLocked(c *conn) {
 	}
 }
 
+// emptyScriptCommand shows whether the server runs scripts. Its argument is for hooks that expect a key.
+var emptyScriptCommand = []string{"EVAL", "return 1", "0", ""}
+
 // Eval runs a script that is not part of the set, during a handshake. A server that has the set has
 // probably seen this script too, so it gets the digest first. An ACL that denies EVAL fails the call even
 // then, or nobody would notice it before the server's next restart.
 func (s *Server) Eval(exec Exec, script *Script, args ...string) (Reply, error) {
 	if s.scripts == scriptsPresent {
-		trial := []string{"EVAL", "return 1", "0", ""} // the argument is for hooks that expect a key
-		replies, err := exec(trial, append([]string{"EVALSHA", digest(script.Source)}, args...))
+		replies, err := exec(emptyScriptCommand, append([]string{"EVALSHA", digest(script.Source)}, args...))
 		switch {
 		case err != nil:
 			return Reply{}, err
