@@ -99,7 +99,7 @@ func (d *direct) serve(c *conn) error {
 	if d.cfg.Resolver != nil {
 		watchers.Go(func() { c.end(d.cfg.Resolver.Watch(c.ctx, c.server.Address)) })
 	} else if d.ownsName() {
-		watchers.Go(func() { c.end(d.watchName(c)) })
+		watchers.Go(func() { d.watchName(c) })
 	}
 	d.tasks.Go(c.writeLoop)
 	c.end(c.readLoop())

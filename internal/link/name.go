@@ -20,19 +20,19 @@ func (d *direct) ownsName() bool {
 	return err != nil && d.cfg.Network == "tcp" && d.cfg.Dialer == nil && !d.anyServer
 }
 
-// watchName returns errNameMoved when new connections reach another master than c, or nil when c has
-// ended. It dials only after the name's addresses have changed, which alone is no evidence: a proxy
-// may have many, and list only some.
-func (d *direct) watchName(c *conn) error {
+// watchName ends c when new connections reach another master, and returns when c has ended or cannot
+// be told from them. It dials only after the name's addresses have changed, which alone is no
+// evidence: a proxy may have many, and list only some.
+func (d *direct) watchName(c *conn) {
 	remote, isTCP := c.RemoteAddr().(*net.TCPAddr)
 	if !isTCP || c.server.RunID == "" {
-		return nil
+		return
 	}
 	known := []netip.Addr{remote.AddrPort().Addr()} // these lead to the server of c
 	for {
 		sleep(c.ctx, checkInterval, nil)
 		if c.ctx.Err() != nil {
-			return nil
+			return
 		}
 		current := d.lookUp(c.ctx)
 		if len(current) == 0 || overlap(current, known) {
@@ -43,7 +43,7 @@ func (d *direct) watchName(c *conn) error {
 		case c.server.RunID:
 			known = append(known[:1], current...)
 		default:
-			return errNameMoved
+			c.end(errNameMoved)
 		}
 	}
 }

@@ -105,3 +105,14 @@ func TestStale_NewAddress(t *testing.T) {
 		})
 	}
 }
+
+// A host name works although its server cannot be identified, because the ACL denies INFO.
+func TestStale_NameWithoutRunID(t *testing.T) {
+	t.Parallel()
+	s := servers.Start(t, servers.Redis80, servers.Options{Users: []string{"locker on >secret ~* &* +@all -@dangerous"}})
+	zone.add("anonymous.test", loopback.Host)
+	m := open(t, redlock.Node{Host: "anonymous.test", Port: s.Port, Username: "locker", Password: "secret"})
+	for range 20 {
+		must(t, cycle(t.Context(), m, "job"))
+	}
+}
