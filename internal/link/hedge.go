@@ -16,18 +16,19 @@ type hedge struct {
 	delay time.Duration   // between two calls
 }
 
-// run calls f until one call has returned. It returns that call's duration and result.
-func (h hedge) run(ctx context.Context, f func() error) (took time.Duration, err error) {
+// run returns the duration and result of the first call of f, or of a repetition that succeeds sooner.
+func (h hedge) run(ctx context.Context, f func(first bool) error) (took time.Duration, err error) {
 	type result struct {
 		took time.Duration
 		err  error
 	}
 	results := make(chan result, h.limit)
 	for started := 1; ; started++ {
-		start := time.Now()
+		first, start := started == 1, time.Now()
 		h.calls.Go(func() {
-			err := f()
-			results <- result{time.Since(start), err}
+			if err := f(first); first || err == nil {
+				results <- result{time.Since(start), err}
+			}
 		})
 		var again <-chan time.Time
 		if started < h.limit {

@@ -59,7 +59,8 @@ func (p pool) awaitWrites(ctx context.Context) error { return p.probe(ctx, empty
 // pingNew pings the server on a new connection, and returns how long that took. It hedges, because a
 // failover client first looks up its master, on a connection that may be dead.
 func (p pool) pingNew(ctx context.Context) (took time.Duration, err error) {
-	return hedge{calls: p.calls, limit: 3, delay: minHedgeDelay}.run(ctx, func() error { return p.pingAside(ctx) })
+	ping := hedge{calls: p.calls, limit: 3, delay: minHedgeDelay}
+	return ping.run(ctx, func(bool) error { return p.pingAside(ctx) })
 }
 
 // pingAside pings on the connection of a subscription, which is not part of the pool.

@@ -256,6 +256,7 @@ func (p *pooled) serve(s *pooledSession) {
 		select {
 		case <-ticker.C:
 			p.handler.Tick()
+			p.masterCheck.repeatFailed(p)
 			if recovered := p.tickShards(s); recovered {
 				p.handler.Up()
 			}

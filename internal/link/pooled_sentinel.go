@@ -37,6 +37,7 @@ type masterCheck struct {
 	running   chan struct{} // closed when the query ends; nil if there is none
 	waitUntil time.Time     // for the query that is running
 	took      time.Duration // the last query
+	failed    bool          // the last query
 }
 
 var (
@@ -82,21 +83,46 @@ func (c *masterCheck) start(p *pooled) (running <-chan struct{}, wait time.Durat
 	return c.running, time.Until(c.waitUntil)
 }
 
-// run runs a query. Closing p does not cancel it, because other transports rely on it.
+// run runs a query. Nothing cancels its calls: other transports rely on them, and go-redis answers a
+// cancellation by disconnecting from its Sentinel. Only one call is patient, because go-redis holds a lock
+// during the last retries, which the application's dials and Close need too.
 func (c *masterCheck) run(p *pooled, hedgeDelay time.Duration) {
-	ctx, cancel := context.WithTimeout(context.Background(), sentinelPatience)
-	defer cancel()
 	r := p.route.Load()
 	query := hedge{calls: &p.calls, limit: maxSentinelCalls, delay: hedgeDelay}
-	took, err := query.run(context.Background(), func() error { return r.queryMaster(ctx) })
-	if err == nil && r.cluster != nil {
-		r.reloadSlots(ctx) // not hedged, because go-redis joins concurrent reloads
+	took, err := query.run(context.Background(), func(first bool) error {
+		timeout := p.cfg.ConnectTimeout
+		if first {
+			timeout = sentinelPatience
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		return r.queryMaster(ctx)
+	})
+	if err == nil && r.cluster != nil { // not hedged, because go-redis joins concurrent reloads
+		ctx, cancel := context.WithTimeout(context.Background(), p.cfg.ConnectTimeout)
+		defer cancel()
+		r.reloadSlots(ctx)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.took = took
+	c.failed = err != nil
 	close(c.running)
 	c.running = nil
+}
+
+// repeatFailed starts a query if the last one has failed. That may have cost the client its subscription
+// to the Sentinel, which only a query that succeeds restores. c may be nil.
+func (c *masterCheck) repeatFailed(p *pooled) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	failed := c.failed
+	c.mu.Unlock()
+	if failed {
+		c.start(p)
+	}
 }
 
 // queryMaster makes the client look up its master. A FailoverClient does that for each dial, and then

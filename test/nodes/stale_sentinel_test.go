@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -23,6 +24,8 @@ type sentinelLink struct {
 	sentinels []string
 	chosen    atomic.Value // a string: the Sentinel that the client has last subscribed to
 	cut       atomic.Value // a string: the Sentinel that no request reaches
+	down      atomic.Bool  // every request to a Sentinel fails
+	tried     sync.Map     // the Sentinels that a request was sent to while down was set
 
 	mu    sync.Mutex
 	conns []*sentinelConn // guarded by mu
@@ -59,6 +62,10 @@ func (c *sentinelConn) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte("+switch-master")) {
 		c.link.chosen.Store(c.addr)
 		return len(p), nil
+	}
+	if c.link.down.Load() {
+		c.link.tried.Store(c.addr, true)
+		return 0, syscall.ECONNRESET
 	}
 	if c.dropped.Load() || c.link.cut.Load() == c.addr {
 		return len(p), nil
@@ -138,4 +145,38 @@ func TestStale_MissedSwitch(t *testing.T) {
 	if role := old.Client.Do(t.Context(), "ROLE").Val(); fmt.Sprint(role)[:7] != "[master" {
 		t.Errorf("setup: the old master's role is %v", role)
 	}
+}
+
+// A query during an outage of the Sentinels does not leave the application's client without its
+// subscription, although the manager is idle afterwards.
+func TestStale_SentinelsReturn(t *testing.T) {
+	t.Parallel()
+	b := &testbed{
+		sentinels: servers.StartSentinels(t, servers.Redis80, servers.SentinelOptions{Masters: []string{sentinelMaster}}),
+	}
+	link := &sentinelLink{sentinels: b.sentinels.Addrs()}
+	options := b.failoverOptions()
+	options.Dialer = link.dial
+	options.MaxRetries = -1 // so that the query fails at once
+	m := open(t, borrow(t, redis.NewFailoverClient(options)))
+	eventually(t, func() error { return cycle(t.Context(), m, freshKey()) })
+
+	link.down.Store(true)
+	eventually(t, func() error {
+		_ = cycle(t.Context(), m, freshKey())
+		for _, sentinel := range link.sentinels {
+			if _, tried := link.tried.Load(sentinel); !tried {
+				return errors.New("the client has not given up its Sentinel")
+			}
+		}
+		return nil
+	})
+	link.chosen.Store("")
+	link.down.Store(false)
+	eventually(t, func() error {
+		if link.chosen.Load() == "" {
+			return errors.New("the client has not subscribed again")
+		}
+		return nil
+	})
 }
