@@ -286,6 +286,10 @@ func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 		a.m.abandon(l)
 		return
 	}
+	if needsTwoSteps(l) && a.retireAttempt(ctx, l) {
+		a.m.collectLeftovers(l)
+		return
+	}
 	op := a.m.releaseOp(l)
 	// Waking the waiters would only split the next vote. But an interrupted attempt may have
 	// won, and made their attempts fail.

@@ -17,6 +17,7 @@ import (
 const (
 	heirTTL        = 10 * time.Second
 	retireInterval = 250 * time.Millisecond // between two attempts after Unlock has failed
+	rollBackDelay  = 50 * time.Millisecond  // between two attempts of a caller that waits
 )
 
 var retireInDoubt = &node.Result{
@@ -100,6 +101,19 @@ func (m *Manager) retire(ctx context.Context, l *Lock) *round {
 
 // releaseHeir ends the retirement with its second step, which the nodes retry by themselves.
 func (m *Manager) releaseHeir(ctx context.Context, l *Lock) *round {
+	heir := m.reclaimHeir(l)
+	timeout := m.cfg.timeouts(l.lease.ttl)
+	released := m.sendRelease(l, node.Release(heir))
+	released.waitAtLeastBriefly(ctx, timeout, tally.decided)
+	if m.quorum.reconnector.shouldRetry(ctx, released) {
+		released = m.quorum.run(ctx, m.quorum.holderCalls, node.Release(heir), timeout, tally.decided)
+	}
+	m.waiters.Notified(l.entry.Key, l.turn, released.subscribers())
+	return released
+}
+
+// reclaimHeir ends the first step, and returns the heir, which may now be released where that is safe.
+func (m *Manager) reclaimHeir(l *Lock) *node.Entry {
 	r := l.lease.retirement
 	l.lease.retirement = nil
 	for i, n := range m.quorum.nodes {
@@ -107,14 +121,26 @@ func (m *Manager) releaseHeir(ctx context.Context, l *Lock) *round {
 			n.Reclaim(r.heir)
 		}
 	}
-	timeout := m.cfg.timeouts(l.lease.ttl)
-	released := m.sendRelease(l, node.Release(r.heir))
-	released.waitAtLeastBriefly(ctx, timeout, tally.decided)
-	if m.quorum.reconnector.shouldRetry(ctx, released) {
-		released = m.quorum.run(ctx, m.quorum.holderCalls, node.Release(r.heir), timeout, tally.decided)
+	return r.heir
+}
+
+// retireAttempt releases the keys of a failed attempt that may have lost their expiry, and reports
+// whether a majority has replied. Unlike Unlock, it cannot go on in the background: once the call has
+// failed, another process may use the token, or resume the lock.
+func (a *acquisition) retireAttempt(ctx context.Context, l *Lock) bool {
+	m := a.m
+	start := time.Now()
+	l.lease.retirement = m.newRetirement(l)
+	for {
+		if t := m.retire(ctx, l).count(); t.majorityReplied() || t.rejected() {
+			m.quorum.send(node.Release(m.reclaimHeir(l)))
+			return true
+		}
+		if !before(time.Now(), l.lease.retirement.deadline) || a.interrupted(ctx) && time.Since(start) >= maxStragglerWait {
+			return false
+		}
+		time.Sleep(rollBackDelay)
 	}
-	m.waiters.Notified(l.entry.Key, l.turn, released.subscribers())
-	return released
 }
 
 // keepRetiring repeats the first step until a majority replies. When the manager closes, it makes one

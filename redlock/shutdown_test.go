@@ -199,6 +199,40 @@ func firstScript(node *fakeredis.Node, action fakeredis.Action) {
 	})
 }
 
+// An outage that begins when a new lock's expiry is removed leaves no permanent key.
+func TestDo_NoExpiryOutage(t *testing.T) {
+	for name, fault := range map[string]func(n *fakeredis.Node) (heal func()){
+		"lost replies": func(n *fakeredis.Node) func() { n.DropReplies(true); return func() { n.DropReplies(false) } },
+		"stall":        func(n *fakeredis.Node) func() { n.Stall(true); return func() { n.Stall(false) } },
+		"restart":      func(n *fakeredis.Node) func() { n.Kill(); return n.Start },
+	} {
+		for _, outage := range []time.Duration{time.Second, 3 * time.Second} {
+			t.Run(fmt.Sprint(name, "/", outage), func(t *testing.T) {
+				onBoth(t, 1, func(t *testing.T, r *rig) {
+					n := r.nodes[0]
+					r.connected()
+					n.SetDelay(0, 10*time.Millisecond)
+					var faults sync.WaitGroup
+					faults.Go(func() {
+						for n.PTTL("a") != -1 {
+							passFor(time.Millisecond)
+						}
+						heal := fault(n)
+						passFor(outage)
+						heal()
+					})
+					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, permanent...)
+					faults.Wait()
+					passTime(20 * time.Second)
+					if n.Exists("a") {
+						t.Errorf("Do = %v, and the key remains with the TTL %v", err, n.PTTL("a"))
+					}
+				})
+			})
+		}
+	}
+}
+
 // The retries of a failed Unlock stop when the manager takes the lock over, and so spare its next user.
 func TestUnlock_NoExpiryTakeover(t *testing.T) {
 	onBoth(t, 1, func(t *testing.T, r *rig) {
