@@ -24,7 +24,7 @@ elseif left < ttl then
 else
   -- Write although nothing changes, because WAIT covers only writes. KEEPTTL is exact, whereas PTTL
   -- rounds down on a server with a finer clock. But only PEXPIRE works when memory is full.
-  local reply = redis.pcall('SET', KEYS[1], value, 'KEEPTTL')
+  local reply = redis.pcall('SET', KEYS[1], value, 'XX', 'KEEPTTL')
   if type(reply) == 'table' and reply.err then
     redis.call('PEXPIRE', KEYS[1], left)
   end
