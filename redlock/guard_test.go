@@ -38,6 +38,22 @@ func TestGuard_IdleClient(t *testing.T) {
 	})
 }
 
+// An idle manager leaves a Limiter's permits to the application.
+func TestGuard_Limiter(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		cfg := guardOf(time.Second, "")
+		client := r.client(nodeAddress(0), r.net.DialContext)
+		client.Options().Limiter = new(limiter)
+		cfg.Nodes = []redlock.Node{redlock.Client(client)}
+		r.must(r.manager(cfg).Admit(t.Context()))
+		before := len(r.nodes[0].Commands())
+		passTime(time.Minute)
+		if sent := r.nodes[0].Commands()[before:]; len(sent) > 0 {
+			t.Errorf("an idle manager sent %d commands", len(sent))
+		}
+	})
+}
+
 // Until Admit completes the raising of a guard, no key outlasts the old one.
 func TestGuard_Raise(t *testing.T) {
 	bubble(t, 3, guardOf(time.Second, ""), func(t *testing.T, r *rig) {
