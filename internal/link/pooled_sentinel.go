@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -32,12 +33,13 @@ const failoverClientAddr = "FailoverClient"
 // A masterCheck keeps a failover client's view of its master current. All transports on the client
 // share it, because some programs create a manager for each request.
 type masterCheck struct {
+	failed atomic.Bool // a call has failed since the last query began
+
 	mu        sync.Mutex // guards the fields below
 	startedAt time.Time
 	running   chan struct{} // closed when the query ends; nil if there is none
 	waitUntil time.Time     // for the query that is running
 	took      time.Duration // the last query
-	failed    bool          // the last query
 }
 
 var (
@@ -73,6 +75,7 @@ func (c *masterCheck) start(p *pooled) (running <-chan struct{}, wait time.Durat
 	defer c.mu.Unlock()
 	if age := time.Since(c.startedAt); c.running == nil && age >= sentinelInterval && p.ctx.Err() == nil {
 		c.startedAt = time.Now()
+		c.failed.Store(false)
 		c.running = make(chan struct{})
 		if age > sentinelMaxAge {
 			c.waitUntil = c.startedAt.Add(sentinelMaxWait)
@@ -96,7 +99,11 @@ func (c *masterCheck) run(p *pooled, hedgeDelay time.Duration) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		return r.queryMaster(ctx)
+		err := r.queryMaster(ctx)
+		if err != nil {
+			c.failed.Store(true) // perhaps after run has returned
+		}
+		return err
 	})
 	if err == nil && r.cluster != nil { // not hedged, because go-redis joins concurrent reloads
 		ctx, cancel := context.WithTimeout(context.Background(), p.cfg.ConnectTimeout)
@@ -106,21 +113,14 @@ func (c *masterCheck) run(p *pooled, hedgeDelay time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.took = took
-	c.failed = err != nil
 	close(c.running)
 	c.running = nil
 }
 
-// repeatFailed starts a query if the last one has failed. That may have cost the client its subscription
+// repeatFailed starts a query if a call has failed. That may have cost the client its subscription
 // to the Sentinel, which only a query that succeeds restores. c may be nil.
 func (c *masterCheck) repeatFailed(p *pooled) {
-	if c == nil {
-		return
-	}
-	c.mu.Lock()
-	failed := c.failed
-	c.mu.Unlock()
-	if failed {
+	if c != nil && c.failed.Load() {
 		c.start(p)
 	}
 }
