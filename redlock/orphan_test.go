@@ -205,6 +205,7 @@ func TestAReleaseThatIsLostIsAskedForAgain(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		r.connected()
 		first := r.nodes[0].Conns()[0]
+		r.nodes[0].SetDelay(time.Millisecond, 0) // so that the last release arrives after the call has returned
 		r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			a.DropReply = c.Name == "SET"
 			a.Drop = c.Conn == first && strings.HasPrefix(c.Name, "EVAL")
