@@ -286,16 +286,19 @@ func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 		a.m.abandon(l)
 		return
 	}
-	if needsTwoSteps(l) && a.retireAttempt(ctx, l) {
-		a.m.collectLeftovers(l)
+	defer a.m.collectLeftovers(l)
+	if needsTwoSteps(l) && !a.interrupted(ctx) {
+		a.m.retireAttempt(ctx, l)
 		return
 	}
 	op := a.m.releaseOp(l)
+	if needsTwoSteps(l) { // there is no time for them, and nothing else will remove the keys
+		op.TooLate = after(a.m.cfg.timeouts(l.lease.ttl).majority)
+	}
 	// Waking the waiters would only split the next vote. But an interrupted attempt may have
 	// won, and made their attempts fail.
 	op.Quiet = !a.interrupted(ctx)
 	a.m.quorum.send(op)
-	a.m.collectLeftovers(l)
 }
 
 func (a *acquisition) interrupted(ctx context.Context) bool {

@@ -16,8 +16,7 @@ import (
 
 const (
 	heirTTL        = 10 * time.Second
-	retireInterval = 250 * time.Millisecond // between two attempts after Unlock has failed
-	rollBackDelay  = 50 * time.Millisecond  // between two attempts of a caller that waits
+	retireInterval = 250 * time.Millisecond // between two attempts at the first step
 )
 
 var retireInDoubt = &node.Result{
@@ -124,22 +123,17 @@ func (m *Manager) reclaimHeir(l *Lock) *node.Entry {
 	return r.heir
 }
 
-// retireAttempt releases the keys of a failed attempt that may have lost their expiry, and reports
-// whether a majority has replied. Unlike Unlock, it cannot go on in the background: once the call has
-// failed, another process may use the token, or resume the lock.
-func (a *acquisition) retireAttempt(ctx context.Context, l *Lock) bool {
-	m := a.m
-	start := time.Now()
-	l.lease.retirement = m.newRetirement(l)
-	for {
+// retireAttempt releases the keys of a failed attempt that may have lost their expiry. Unlike Unlock, it
+// cannot go on in the background: once the call has failed, another process may use the token, or resume
+// the lock.
+func (m *Manager) retireAttempt(ctx context.Context, l *Lock) {
+	r := m.newRetirement(l)
+	l.lease.retirement = r
+	for more := true; more; more = m.quorum.sleep(ctx, retireInterval, nil) && before(time.Now(), r.deadline) {
 		if t := m.retire(ctx, l).count(); t.majorityReplied() || t.rejected() {
 			m.quorum.send(node.Release(m.reclaimHeir(l)))
-			return true
+			return
 		}
-		if !before(time.Now(), l.lease.retirement.deadline) || a.interrupted(ctx) && time.Since(start) >= maxStragglerWait {
-			return false
-		}
-		time.Sleep(rollBackDelay)
 	}
 }
 

@@ -233,6 +233,23 @@ func TestDo_NoExpiryOutage(t *testing.T) {
 	}
 }
 
+// A call that is canceled while a distant server removes the expiry leaves no key.
+func TestTryLock_NoExpiryCanceled(t *testing.T) {
+	for _, delay := range []time.Duration{time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			onBoth(t, 1, func(t *testing.T, r *rig) {
+				r.connected()
+				r.nodes[0].SetDelay(0, delay)
+				if _, err := r.TryLock(within(t, delay*3/2), "a", permanent...); err == nil || r.nodes[0].PTTL("a") > 0 {
+					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
+				}
+				passTime(time.Second)
+				r.mustHave("a", 0)
+			})
+		})
+	}
+}
+
 // The retries of a failed Unlock stop when the manager takes the lock over, and so spare its next user.
 func TestUnlock_NoExpiryTakeover(t *testing.T) {
 	onBoth(t, 1, func(t *testing.T, r *rig) {
