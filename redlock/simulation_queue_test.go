@@ -87,7 +87,7 @@ func simulateProgress(t *testing.T, seed uint64) {
 		p.check()
 	}
 	tasks.Wait()
-	if p.turns < 10 {
+	if p.turns < int(progressLength/maxStall) { // if every notification is lost
 		t.Errorf("seed %d: only %d turns", seed, p.turns)
 	}
 }
