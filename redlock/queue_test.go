@@ -241,6 +241,26 @@ func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 	})
 }
 
+// If the offer that follows a reset has no effect either, the next reset does not wait for a periodic poll.
+func TestQueue_OfferLostAfterReset(t *testing.T) {
+	bubble(t, 1, rarely, func(t *testing.T, r *rig) {
+		n := r.nodes[0]
+		held := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+		r.enqueue(1)[0].freeze()
+		queue := queueKeys(n)[0]
+		frozen := strings.Fields(n.Do("ZRANGE", queue, "0", "0"))[2]
+		live := r.enqueue(1)[0]
+		r.mustUnlock(held)
+		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); passTime(time.Millisecond) {
+			if time.Since(start) > 1500*time.Millisecond {
+				t.Fatal("the queue was not reset")
+			}
+		}
+		n.Do("ZADD", queue, "1", frozen) // it has rejoined, and misses its offer
+		r.await(live, 300*time.Millisecond)
+	})
+}
+
 // The loss of the queue or of notifications costs the order and one poll.
 func TestQueue_Loss(t *testing.T) {
 	for name, fault := range map[string]func(*fakeredis.Node){

@@ -2,6 +2,7 @@ package wait
 
 import (
 	"context"
+	"math"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
@@ -60,13 +61,19 @@ func (w *waiter) checkProgress(ctx context.Context, v view, periodic bool) {
 	if stalled := last.freeChecks > 0 && v.rank() >= last.rank; stalled {
 		l.enterQueue(ctx, s, (*node.Queue).Reset)
 		w.awaitRejoins()
+		l.checkAgain(1, math.MaxInt) // the offer that follows may be lost too
 		return
 	}
 	if last.freeChecks < maxFreeChecks {
-		l.room.mu.Lock()
-		defer l.room.mu.Unlock()
-		l.progress = progress{checkedAt: time.Now(), freeChecks: last.freeChecks + 1, rank: v.rank()}
+		l.checkAgain(last.freeChecks+1, v.rank())
 	}
+}
+
+// checkAgain records a check that has found the lock free, so that the next follows after stallTime.
+func (l *line) checkAgain(freeChecks, rank int) {
+	l.room.mu.Lock()
+	defer l.room.mu.Unlock()
+	l.progress = progress{checkedAt: time.Now(), freeChecks: freeChecks, rank: rank}
 }
 
 // beginCheck reports whether a poll counts as a check, and returns the result of the previous one.
