@@ -87,7 +87,7 @@ integration: counts servers ## Run the tests of the test module, most of them on
 		$(GO) test -json -count=1 -shuffle=on -timeout=30m -p=1 -parallel=8 $(RACE) ./...
 
 servers: redis ## Get every supported server: as an image, or else unpacked under .bin
-	@test/images/build.sh --pull || $(call UNPACK,redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9)
+	@scripts/images.sh --pull || $(call UNPACK,redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9)
 
 redis: ## Unpack Redis under .bin unless it is installed
 	@command -v redis-server >/dev/null || $(call UNPACK,redis-8.0)
@@ -97,7 +97,7 @@ postgresql: ## Unpack PostgreSQL under .bin unless it is installed
 		$(call UNPACK,postgresql)
 
 images: ## Pull the servers' images, or build them from Debian packages
-	@test/images/build.sh --pull
+	@scripts/images.sh --pull
 
 lint: $(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities
 	@status=0; \
@@ -178,7 +178,7 @@ clean: ## Remove containers of killed test runs, and the tools and servers in .b
 	rm -rf $(BIN)
 
 counts: ## Build what counts the results of the tests
-	@cd test && $(GO) build -o $(BIN)/counts ./cmd/counts
+	@cd test && $(GO) build -o $(BIN)/counts ./internal/counts
 
 # Optimising the linters takes longer than they run.
 $(GOLANGCI_LINT):

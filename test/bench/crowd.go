@@ -19,8 +19,8 @@ import (
 
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/proxy"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // The conditions of a [Crowd].

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // TakeMany takes n locks, each of a resource of its own, by 64 callers at once.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // List shows holders, says what it has left out or could not read, and prints no value.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 const password = "hush-hush"

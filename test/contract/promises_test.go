@@ -12,7 +12,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 func TestTheREADMENamesTheServersAndTheGoThatAreTested(t *testing.T) {

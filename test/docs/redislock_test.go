@@ -8,7 +8,7 @@ import (
 	"github.com/bsm/redislock"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // A program that keeps its locks on one server with bsm/redislock can be changed

@@ -10,7 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/proxy"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 )
 
 // calls are all that a manager and its lock can be asked to do.

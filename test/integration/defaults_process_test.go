@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/proxy"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 )
 
 // A call succeeds if its replies arrive while the process is stopped and the lock is still valid.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // grievance is why a server that is up and connected answers with errors, from

@@ -9,7 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // guardACL returns the user that the documentation specifies for the restart guard.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/proxy"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 )
 
 // short is a TTL that a test lets pass. Less may be over before the lock is

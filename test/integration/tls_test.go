@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // wantRefused fails unless the nodes give no lock, and one of them is soon said

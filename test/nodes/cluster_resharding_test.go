@@ -12,8 +12,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/proxy"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // A lock stays exclusive and usable at every stage of the migration of its slot.

@@ -15,8 +15,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/proxy"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // clusterACL is enough for every behavior on a cluster. Only a migrating slot needs +asking.

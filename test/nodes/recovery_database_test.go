@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // A member of a Valkey 9 cluster accepts SELECT, but a cluster client uses database 0. Another

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/redlock-go/redlock/test/loopback"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // hostName is the host of every name. Names differ in their ports, because go-redis looks a host

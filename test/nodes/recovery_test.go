@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // The guarantees that TestRecovery checks. Connections and dials are counted per server.

@@ -10,8 +10,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/loopback"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // recoveryTag starts every key of TestRecovery. It selects the first shard of a cluster.

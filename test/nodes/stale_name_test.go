@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/loopback"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // A forwarder gives a server a second loopback address.

@@ -16,7 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // A sentinelLink is the Dialer of a failover client that never receives +switch-master.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // Fencing tokens increase as a lock alternates between versions, and Resume preserves them.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // The versions under test.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/bench"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 const (

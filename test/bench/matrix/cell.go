@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redlock-go/redlock/test/proxy"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/proxy"
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 const (

@@ -18,7 +18,7 @@ type quiet struct{}
 // Printf drops the line.
 func (quiet) Printf(string, ...any) {}
 
-// homeMade is how the names of test/images/build.sh's images begin.
+// homeMade is how the names of scripts/images.sh's images begin.
 const homeMade = "redlock-test:"
 
 // adapt prepares testcontainers-go for a machine that cannot pull images. Such a

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // Slot returns the hash slot of key.

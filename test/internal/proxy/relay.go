@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // Relay simulates the distance to a server. Unlike a [Proxy], it does not parse the

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // replicated are the options of a server that can be master and replica.

@@ -15,7 +15,7 @@ set -euo pipefail
 pull=${1:-}
 
 fail() {
-	echo "test/images/build.sh: $*" >&2
+	echo "scripts/images.sh: $*" >&2
 	exit 1
 }
 

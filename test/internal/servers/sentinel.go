@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // failoverTimeout is how long Sentinel tries; twice as long lies between two tries.

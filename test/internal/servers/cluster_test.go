@@ -3,7 +3,7 @@ package servers_test
 import (
 	"testing"
 
-	"github.com/redlock-go/redlock/test/servers"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // A new cluster replicates writes, and a migration moves a key to another master.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // Options say what a server demands. The zero value is a plain server on a

@@ -15,7 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // patience is how long the harness waits for a server to do as it is told.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/test/loopback"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // Proxy stands before one server. Its methods are safe for concurrent use, also
