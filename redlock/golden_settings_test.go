@@ -13,6 +13,7 @@ import (
 	"math"
 	"net"
 	"net/http/httptest"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -321,4 +322,13 @@ var argumentErrors = []told{
 	{"ForceUnlockAll of everything", ofPrefix("")},
 	{"ForceUnlockAll with 2000 bytes", ofPrefix(strings.Repeat("x", 2000))},
 	{"ForceUnlockAll of redlock:{", ofPrefix("redlock:{")},
+}
+
+func fileText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }

@@ -137,3 +137,18 @@ func try(t *testing.T, line string) error {
 	}
 	return nil
 }
+
+// The manual has no block in a language that this package does not check. A new language needs a
+// new test.
+func TestBlocks_Languages(t *testing.T) {
+	t.Parallel()
+	const diagram = "text"
+	checked := []string{"acl", "conf", "go", "redis", "wire", "yaml", pages.Indented}
+	for _, page := range pages.Read(t, root) {
+		for _, block := range page.Blocks() {
+			if block.Language != diagram && !slices.Contains(checked, block.Language) {
+				t.Errorf("%s:%d: no test checks a block of %q", page.Name, block.Line, block.Language)
+			}
+		}
+	}
+}

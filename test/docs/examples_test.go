@@ -1,0 +1,96 @@
+package docs_test
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/pages"
+)
+
+// Every Go block of the manual is the body of an Example, without its setup and its output.
+// The Examples that need other libraries are in this package.
+func TestExamples_GoBlocks(t *testing.T) {
+	t.Parallel()
+	example := regexp.MustCompile(
+		`(?ms)^func Example\w*\(\) \{\n(?:\t// Setup:.*?\n\n)?(.*?)(?:^\t// (?:Unordered o|O)utput:.*?)?^\}`)
+	var bodies []string
+	for _, file := range glob(t, "*/example*_test.go", "test/docs/example*_test.go") {
+		for _, match := range example.FindAllStringSubmatch(readFile(t, file), -1) {
+			bodies = append(bodies, strings.TrimSpace(strings.ReplaceAll("\n"+match[1], "\n\t", "\n")))
+		}
+	}
+	for _, block := range pages.Blocks(t, root, "go") {
+		if !slices.Contains(bodies, block.Text) {
+			t.Errorf("%s:%d: no Example has this body:\n\n%s", block.Page, block.Line, block.Text)
+		}
+	}
+}
+
+// withoutExample has the exported functions and methods that need no Example of their own, and the reasons.
+var withoutExample = map[string]string{
+	"Error":         "the Examples of the errors print them",
+	"Unwrap":        "package errors calls it",
+	"String":        "package fmt calls it",
+	"Format":        "package fmt calls it",
+	"LogValue":      "package slog calls it",
+	"MarshalJSON":   "an encoder calls it",
+	"MarshalYAML":   "an encoder calls it",
+	"UnmarshalJSON": "a decoder calls it, as in ExampleConfig_UnmarshalJSON",
+	"UnmarshalYAML": "a decoder calls it",
+
+	"Lock_Fence": "ExampleManager_Admit shows it",
+	"WithFence":  "ExampleManager_Admit shows it",
+
+	"NewLocker":        "ExampleLocker shows it",
+	"Locker_Context":   "ExampleLocker shows it",
+	"Locker_Lock":      "gocron calls it",
+	"NewElector":       "ExampleElector shows it",
+	"Elector_Option":   "ExampleElector shows it",
+	"Elector_Context":  "ExampleElector shows it",
+	"Elector_Shutdown": "ExampleElector shows it",
+
+	"redlocktest.New":                "an Example has no testing.T; ExampleStart is the same without",
+	"otelredlock.WithMeterProvider":  "ExampleHooks shows it",
+	"otelredlock.WithTracerProvider": "ExampleHooks shows it",
+}
+
+// Every exported function and method has an Example whose output is checked.
+func TestExamples_EveryOperation(t *testing.T) {
+	t.Parallel()
+	operation := regexp.MustCompile(`(?m)^func (?:\(\w+ \*?(\w+)\) )?(\w+)\(`)
+	for _, api := range strings.Split("\n"+readFile(t, "api.txt"), "\npackage ")[1:] {
+		pkg, _, _ := strings.Cut(api, " ")
+		examples := runnableExamples(t, pkg)
+		operations := operation.FindAllStringSubmatch(api, -1)
+		for _, match := range operations {
+			receiver, function := match[1], match[2]
+			name := strings.TrimPrefix(receiver+"_"+function, "_")
+			exempt := withoutExample[function]+withoutExample[name]+withoutExample[pkg+"."+name] != ""
+			if !exempt && !examples[name] {
+				t.Errorf("%s.%s has no Example with an output", pkg, name)
+			}
+		}
+		if len(operations) < 3 {
+			t.Errorf("found %d operations in %s, want at least 3", len(operations), pkg)
+		}
+	}
+}
+
+// runnableExamples returns the operations of a package that have an Example with an output.
+func runnableExamples(t *testing.T, pkg string) map[string]bool {
+	t.Helper()
+	output := regexp.MustCompile(`// (Unordered o|O)utput:`)
+	suffix := regexp.MustCompile(`_[a-z]\w*$`)
+	operations := make(map[string]bool)
+	for _, file := range glob(t, pkg+"/example*_test.go") {
+		for _, example := range strings.Split(readFile(t, file), "\nfunc Example")[1:] {
+			name, body, _ := strings.Cut(example, "()")
+			if output.MatchString(body) {
+				operations[suffix.ReplaceAllString(name, "")] = true
+			}
+		}
+	}
+	return operations
+}
