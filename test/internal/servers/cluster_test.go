@@ -9,7 +9,7 @@ import (
 // A new cluster replicates writes, and a migration moves a key to another master.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	c := servers.StartCluster(t, servers.Redis80, servers.ClusterOptions{})
+	c := servers.StartCluster(t, servers.Default, servers.ClusterOptions{})
 	source := c.Masters[0]
 	key := c.Key(t, source, "key")
 	if err := source.Client.Set(t.Context(), key, "value", 0).Err(); err != nil {

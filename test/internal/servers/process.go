@@ -20,12 +20,14 @@ type processRunner struct {
 	exited  atomic.Bool
 }
 
-func runProcess(ctx context.Context, command, env []string, dir string) (runner, error) {
-	r := &processRunner{command: command, env: env, dir: dir}
-	if err := r.start(ctx); err != nil {
-		return nil, err
+func processLauncher(path string) launcher {
+	return func(ctx context.Context, args, env []string, dir string) (runner, error) {
+		r := &processRunner{command: append([]string{path}, args...), env: env, dir: dir}
+		if err := r.start(ctx); err != nil {
+			return nil, err
+		}
+		return r, nil
 	}
-	return r, nil
 }
 
 // start has nothing to do with ctx: the process outlives the call.

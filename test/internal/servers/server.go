@@ -50,8 +50,7 @@ type runner interface {
 	output() string
 }
 
-// Start starts a server that stops with the test. Where the kind cannot run, the
-// test is skipped, or fails if REDLOCK_TEST_REQUIRE says so.
+// Start starts a server that stops with the test. It fails the test if kind cannot run.
 func Start(t testing.TB, kind Kind, options Options) *Server {
 	t.Helper()
 	return StartN(t, kind, 1, options)[0]
@@ -78,20 +77,21 @@ func StartN(t testing.TB, kind Kind, n int, options Options) []*Server {
 	return started
 }
 
-// Need skips the test where kind cannot run, and fails it where nothing may be
-// skipped.
+// Need fails the test if kind cannot run.
 func Need(t testing.TB, kind Kind) {
 	t.Helper()
-	SkipFor(t, kind.Missing())
+	if reason := kind.Missing(); reason != "" {
+		t.Fatal(reason)
+	}
 }
 
-// SkipFor skips a test that cannot run for the given reason, if there is one, and
-// fails it where nothing may be skipped.
+// SkipFor skips a test that cannot run for the given reason, if there is one. If
+// REDLOCK_TEST_REQUIRE is set, it fails the test instead.
 func SkipFor(t testing.TB, reason string) {
 	t.Helper()
 	switch {
 	case reason == "":
-	case Required():
+	case os.Getenv("REDLOCK_TEST_REQUIRE") != "":
 		t.Fatal(reason)
 	default:
 		t.Skip(reason)
@@ -99,7 +99,7 @@ func SkipFor(t testing.TB, reason string) {
 }
 
 func start(ctx context.Context, kind Kind, options Options, port int) (*Server, error) {
-	where, err := kind.find()
+	launch, err := kind.find()
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func start(ctx context.Context, kind Kind, options Options, port int) (*Server, 
 	if options.Socket {
 		s.Socket = socketPath(dir)
 	}
-	if s.runner, err = s.run(ctx, where); err != nil {
+	if s.runner, err = s.run(ctx, launch); err != nil {
 		_ = os.RemoveAll(dir)
 		return nil, fmt.Errorf("starting %s: %w", kind, err)
 	}
@@ -124,15 +124,15 @@ func start(ctx context.Context, kind Kind, options Options, port int) (*Server, 
 	return s, nil
 }
 
-func (s *Server) run(ctx context.Context, where place) (runner, error) {
+func (s *Server) run(ctx context.Context, launch launcher) (runner, error) {
 	s.options.old = s.Kind.Name == Redis60.Name
 	config, err := s.options.write(s.dir, s.Port)
 	if err != nil {
 		return nil, err
 	}
-	command := []string{s.Kind.program, config}
+	args := []string{config}
 	if s.options.sentinel {
-		command = append(command, "--sentinel")
+		args = append(args, "--sentinel")
 	}
 	var env []string
 	if s.options.Clock {
@@ -140,11 +140,7 @@ func (s *Server) run(ctx context.Context, where place) (runner, error) {
 			return nil, err
 		}
 	}
-	if where.image != "" {
-		return runInContainer(ctx, where.image, command, env, s.dir)
-	}
-	command[0] = where.path
-	return runProcess(ctx, command, env, s.dir)
+	return launch(ctx, args, env, s.dir)
 }
 
 // waitUp returns when the server answers, has ended by itself, or patience has.

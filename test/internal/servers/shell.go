@@ -1,3 +1,5 @@
+//go:build full
+
 package servers
 
 import (
@@ -125,6 +127,12 @@ type shellRunner struct {
 	command string
 	dir     string
 	pid     string // in the container
+}
+
+func containerLauncher(image, program string) launcher {
+	return func(ctx context.Context, args, env []string, dir string) (runner, error) {
+		return runInContainer(ctx, image, append([]string{program}, args...), env, dir)
+	}
 }
 
 func runInContainer(ctx context.Context, image string, command, env []string, dir string) (runner, error) {
