@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -53,8 +54,8 @@ func withBatches(t *testing.T, prepare func(*fakeredis.Node), f func(t *testing.
 		if prepare != nil {
 			each(r.nodes, prepare)
 		}
-		r.Manager = r.manager(r.config())
-		r.must(errors.Join(r.unlockAtOnce(r.lockMany())...))
+		r.Manager = r.newManager(r.config())
+		require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		f(t, r)
 	})
 }
@@ -92,7 +93,7 @@ func (r *batchRig) atOnce(locks []*redlock.Lock, f func(*redlock.Lock) error) []
 	for i, lock := range locks {
 		callers.Go(func() { errs[i] = f(lock) })
 	}
-	passTime(trip)
+	advance(rtt)
 	resume()
 	callers.Wait()
 	synctest.Wait()
@@ -101,7 +102,7 @@ func (r *batchRig) atOnce(locks []*redlock.Lock, f func(*redlock.Lock) error) []
 
 func isBatch(c fakeredis.Command) bool { return c.Name == "EVALSHA" && c.Args[1] == "40" }
 
-func (r *batchRig) mustHaveBatch(want bool) {
+func (r *batchRig) requireBatch(want bool) {
 	r.t.Helper()
 	for i, node := range r.nodes {
 		if got := slices.ContainsFunc(node.Commands(), isBatch); got != want {
@@ -125,21 +126,21 @@ func TestEachReleaseOfABatchHasItsOwnResult(t *testing.T) {
 		if left := node.Keys(); !slices.Equal(left, []string{"3", "7", "redlock:{fence}"}) {
 			t.Errorf("%q are left", left)
 		}
-		r.mustHaveBatch(true)
+		r.requireBatch(true)
 	})
 }
 
 func TestABatchWakesTheWaitersInEachNodesDatabase(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
-		locks, other := r.lockMany(), r.manager(r.config())
-		r.must(other.Ping(t.Context())) // a node is listened to once it is connected
-		won := r.waitFor(other, "9")
-		passTime(trip)
-		r.must(errors.Join(r.unlockAtOnce(locks)...))
-		if passTime(trip); len(won) == 0 {
+		locks, other := r.lockMany(), r.newManager(r.config())
+		require.NoError(t, other.Ping(t.Context())) // a node is listened to once it is connected
+		won := r.lockAsync(other, "9")
+		advance(rtt)
+		require.NoError(t, errors.Join(r.unlockAtOnce(locks)...))
+		if advance(rtt); len(won) == 0 {
 			t.Error("the waiter still sleeps")
 		}
-		r.mustHaveBatch(true)
+		r.requireBatch(true)
 	})
 }
 
@@ -148,7 +149,7 @@ func TestNoCommandOvertakesAGatheredReleaseOfItsKey(t *testing.T) {
 		unlockAnd := func(next func(*redlock.Lock) error) error {
 			return r.atOnce([]*redlock.Lock{r.mustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
 				go lock.Unlock(t.Context())
-				passFor(trip / 2)
+				sleep(rtt / 2)
 				return next(lock)
 			})[0]
 		}
@@ -156,7 +157,7 @@ func TestNoCommandOvertakesAGatheredReleaseOfItsKey(t *testing.T) {
 		if !errors.Is(err, redlock.ErrNotHeld) {
 			t.Fatalf("Resume got %v", err)
 		}
-		r.must(unlockAnd(func(*redlock.Lock) error {
+		require.NoError(t, unlockAnd(func(*redlock.Lock) error {
 			_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(1))
 			return err
 		}))
@@ -174,7 +175,7 @@ func TestABatchThatFailsLeavesNoKey(t *testing.T) {
 				return a
 			})
 			err := r.unlockAtOnce(locks)[0]
-			passTime(5 * time.Second)
+			advance(5 * time.Second)
 			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("%q: got %v, and %q are left", reply, err, left)
 			}
@@ -194,9 +195,9 @@ func TestWhatMaySpreadKeysOverServersGetsNoBatch(t *testing.T) {
 			})
 		},
 	} {
-		withBatches(t, prepare, func(_ *testing.T, r *batchRig) {
-			r.must(errors.Join(r.unlockAtOnce(r.lockMany())...))
-			r.mustHaveBatch(false)
+		withBatches(t, prepare, func(t *testing.T, r *batchRig) {
+			require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
+			r.requireBatch(false)
 		})
 	}
 }
@@ -205,7 +206,7 @@ func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		r.nodes[0].ScriptFlush()
 		for range 3 { // the batch that fails, the trial, and a batch again
-			r.must(errors.Join(r.unlockAtOnce(r.lockMany())...))
+			require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		}
 		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {
 			t.Error("the last releases came one by one")
@@ -216,14 +217,14 @@ func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
 func TestCloseWaitsForAReleaseThatWasGatheredBehindAStalledWrite(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		lock := r.mustLock(r.Manager, "a")
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		go r.Ping(t.Context()) // with that in flight the links' writers stall, and no call that Close waits for
 		synctest.Wait()
 		time.AfterFunc(time.Second/2, r.holdWrites())
 		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}
-		r.must(r.Close(t.Context()))
-		r.mustHave("a", 0)
+		require.NoError(t, r.Close(t.Context()))
+		r.requireKeys("a", 0)
 	})
 }

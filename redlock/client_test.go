@@ -16,8 +16,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/auth"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -68,17 +68,13 @@ func (k clientKind) manager(r *rig, dial dialer, hooks ...redis.Hook) *redlock.M
 	var cfg redlock.Config
 	for i, node := range r.nodes {
 		node.SetPassword("secret")
-		opts := &redis.Options{
-			Addr: nodeAddress(i), Protocol: 2, Dialer: dial, DisableIdentity: true,
-			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-		}
+		opts := redis.Options{Addr: nodeAddress(i), Dialer: dial}
 		if k.streaming {
 			opts.StreamingCredentialsProvider = streamedPassword("secret")
 		} else {
 			opts.Password = "secret"
 		}
-		client := redis.NewClient(opts)
-		r.clients = append(r.clients, client)
+		client := r.newClient(opts)
 		for _, hook := range hooks {
 			client.AddHook(hook)
 		}
@@ -91,7 +87,7 @@ func (k clientKind) manager(r *rig, dial dialer, hooks ...redis.Hook) *redlock.M
 		}
 		cfg.Nodes = append(cfg.Nodes, redlock.Client(given))
 	}
-	return r.manager(cfg)
+	return r.newManager(cfg)
 }
 
 // useLocks acquires, extends, inspects and releases "job" with various options. It calls
@@ -99,18 +95,18 @@ func (k clientKind) manager(r *rig, dial dialer, hooks ...redis.Hook) *redlock.M
 func useLocks(r *rig, m *redlock.Manager, held func()) {
 	for _, opts := range [][]redlock.LockOption{nil, {redlock.WithToken("mine")}, {redlock.WithFence()}} {
 		lock := r.mustLock(m, "job", opts...)
-		r.must(lock.Extend(r.t.Context(), time.Minute))
+		require.NoError(r.t, lock.Extend(r.t.Context(), time.Minute))
 		_, err := m.Inspect(r.t.Context(), "job")
-		r.must(err)
+		require.NoError(r.t, err)
 		held()
 		r.mustUnlock(lock)
-		passTime(3 * time.Second) // an idle connection may return to the pool
+		advance(3 * time.Second) // an idle connection may return to the pool
 	}
 }
 
 // The client's hooks see each command for a lock exactly once.
 func TestClient_HooksSeeCommands(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
+	forEachCase(t, 1, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
 		var mu sync.Mutex
 		var seen, received []string
 		m := kind.manager(r, r.net.DialContext, beforeEach(func(cmd redis.Cmder) {
@@ -153,18 +149,20 @@ func prefixKeys(cmd redis.Cmder) {
 
 // With a hook that prefixes keys, every operation uses the prefixed key and no other.
 func TestClient_PrefixHook(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
+	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
 		m := kind.manager(r, r.net.DialContext, beforeEach(prefixKeys))
 		useLocks(r, m, func() {
-			r.mustHave("app:job", 3)
-			r.mustHave("job", 0)
+			r.requireKeys("app:job", 3)
+			r.requireKeys("job", 0)
 		})
 		var callers sync.WaitGroup
 		for i := range 50 { // concurrent releases may be batched
 			lock := r.mustLock(m, fmt.Sprint("job", i))
 			callers.Go(func() {
-				passFor(time.Second)
-				r.must(lock.Unlock(t.Context()))
+				sleep(time.Second)
+				if err := lock.Unlock(t.Context()); err != nil {
+					t.Errorf("Unlock = %v, want nil", err)
+				}
 			})
 		}
 		callers.Wait()
@@ -186,7 +184,7 @@ func TestClient_PrefixHook(t *testing.T) {
 // A hook that fails, skips or repeats commands never causes a held lock to be granted,
 // and the manager recovers when the hook stops.
 func TestClient_InterferingHook(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, map[string]func(next func() error) error{
+	forEachCase(t, 1, redlock.Config{}, map[string]func(next func() error) error{
 		"fails":   func(func() error) error { return errors.New("circuit open") },
 		"skips":   func(func() error) error { return nil },
 		"repeats": func(next func() error) error { return errors.Join(next(), next()) },
@@ -210,28 +208,28 @@ func TestClient_InterferingHook(t *testing.T) {
 		_, _ = m.TryLock(t.Context(), "free") // its grant must not count for the first call
 		callers.Wait()
 		active.Store(false)
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		r.mustUnlock(r.mustLock(m, "job"))
 	})
 }
 
 // Every kind of client authenticates, at first and after the server restarts.
 func TestClient_Reconnect(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, clientKinds, func(_ *testing.T, r *rig, kind clientKind) {
+	forEachCase(t, 1, redlock.Config{}, clientKinds, func(_ *testing.T, r *rig, kind clientKind) {
 		m := kind.manager(r, r.net.DialContext)
 		lock := r.mustLock(m, "job", redlock.WithTTL(time.Minute))
 		r.nodes[0].Kill()
 		r.nodes[0].Start()
 		_ = m.Ping(r.t.Context()) // may find the broken connection
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		r.mustUnlock(lock)
-		r.mustHave("job", 0)
+		r.requireKeys("job", 0)
 	})
 }
 
 // A server gets no second vote when the pool of another node's client reconnects to it.
 func TestClient_PoolChangesServer(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
+	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
 		var moved atomic.Bool
 		m := kind.manager(r, func(ctx context.Context, network, address string) (net.Conn, error) {
 			if address == nodeAddress(0) && moved.Load() {
@@ -246,7 +244,7 @@ func TestClient_PoolChangesServer(t *testing.T) {
 		pipeline := r.clients[0].Pipeline() // the application's traffic makes the pool reconnect
 		pipeline.Ping(t.Context())
 		_, err := pipeline.Exec(t.Context())
-		r.must(err)
+		require.NoError(t, err)
 		if err := lock.Extend(t.Context(), 0); err == nil {
 			t.Error("one server of three extended the lock")
 		}

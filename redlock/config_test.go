@@ -55,8 +55,8 @@ func TestAnEvenNumberOfNodesIsWarnedAbout(t *testing.T) {
 	}
 }
 
-// sameJSON wants v to be written as want is, whatever the order of keys.
-func sameJSON(t *testing.T, v any, want string) {
+// requireJSON wants v to be written as want is, whatever the order of keys.
+func requireJSON(t *testing.T, v any, want string) {
 	t.Helper()
 	var got, wanted any
 	encoded, err := json.Marshal(v)
@@ -80,7 +80,7 @@ func TestAConfigIsReadFromJSONAndYAMLAndWrittenAsItWasRead(t *testing.T) {
 		t.Fatalf("got %v, %v", fromYAML, err)
 	}
 	for _, written := range []any{fromJSON, json.RawMessage(fromYAML.String()), yaml} {
-		sameJSON(t, written, text)
+		requireJSON(t, written, text)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestReadingAConfigChangesWhatItsKeysNameAndNothingWhereItFails(t *testing.T
 		{`{"ttl": null}`, `{"owner":"billing"}`},
 	} {
 		err := json.Unmarshal([]byte(c.given), &cfg)
-		if sameJSON(t, cfg, c.want); (err != nil) != strings.Contains(c.given, "true") {
+		if requireJSON(t, cfg, c.want); (err != nil) != strings.Contains(c.given, "true") {
 			t.Errorf("%s: got %v", c.given, err)
 		}
 	}
@@ -111,14 +111,15 @@ func TestANodeOfTheCallersOwnStructIsRead(t *testing.T) {
 }
 
 func TestNodesOfThisPackageCanBeMixedWithOtherForms(t *testing.T) {
-	client := newClient("c:1")
+	client := unusedClient("c:1")
 	nodes, err := redlock.ParseNodes([]any{
 		redlock.Addr("a", 1), &redlock.Node{Host: "b"}, client, redlock.Client(client), "redis://d",
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	sameJSON(t, nodes, `[{"host":"a","port":1},{"host":"b"},{"client":"c:1"},{"client":"c:1"},{"host":"d","port":6379}]`)
+	requireJSON(t, nodes,
+		`[{"host":"a","port":1},{"host":"b"},{"client":"c:1"},{"client":"c:1"},{"host":"d","port":6379}]`)
 	_, err = redlock.ParseNodes([]redlock.Node{redlock.Addr("a", 1), {}})
 	if bad, ok := errors.AsType[*redlock.ConfigError](err); !ok || bad.Field != "nodes[1].host" {
 		t.Errorf("got %v", err)
@@ -133,10 +134,10 @@ func TestWhatIsWrittenOfAConfigReadsBackWithoutItsSecrets(t *testing.T) {
 	}
 	want := `{"nodes":[{"host":"a","port":1,"db":2,"tls":true,"timeout":"1.5s","client_name":"x"},` +
 		`{"socket":"/b","db":1},{"db":5,"sentinels":["c:26379","d:26379"],"master":"m","sentinel_tls":true,"replicas":1}]}`
-	sameJSON(t, redlock.Config{Nodes: nodes}, want)
+	requireJSON(t, redlock.Config{Nodes: nodes}, want)
 	var back redlock.Config
 	if err := json.Unmarshal([]byte(want), &back); err != nil {
 		t.Fatal(err)
 	}
-	sameJSON(t, back, want)
+	requireJSON(t, back, want)
 }

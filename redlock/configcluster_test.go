@@ -59,7 +59,7 @@ func TestNew_InvalidCluster(t *testing.T) {
 		if err == nil {
 			_, err = redlock.New(cfg)
 		}
-		wantConfigCause(t, input, err, cause)
+		requireConfigCause(t, input, err, cause)
 	}
 }
 
@@ -82,6 +82,6 @@ func TestParseNodes_WrappedClient(t *testing.T) {
 	}
 	for _, client := range []any{ring, inner{ring}, &outer{&inner{inner{ring}}}} {
 		_, err := redlock.ParseNodes(client)
-		wantConfigCause(t, fmt.Sprintf("%T", client), err, "a Ring client")
+		requireConfigCause(t, fmt.Sprintf("%T", client), err, "a Ring client")
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-func wantConfigCause(t *testing.T, input string, err error, cause string) {
+func requireConfigCause(t *testing.T, input string, err error, cause string) {
 	t.Helper()
 	_, ok := errors.AsType[*redlock.ConfigError](err)
 	if !ok || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "hush") {
@@ -45,7 +45,7 @@ func TestParseNodes_WrongQuorum(t *testing.T) {
 	} {
 		for _, input := range inputs {
 			_, err := redlock.ParseNodes(input)
-			wantConfigCause(t, input, err, cause)
+			requireConfigCause(t, input, err, cause)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func TestConfig_InvalidJSON(t *testing.T) {
 		`{// hush`:                            "comments",
 		``:                                    "end of input",
 	} {
-		wantConfigCause(t, input, new(redlock.Config).UnmarshalJSON([]byte(input)), cause)
+		requireConfigCause(t, input, new(redlock.Config).UnmarshalJSON([]byte(input)), cause)
 	}
 }
 
@@ -125,13 +125,13 @@ func TestConfig_Limits(t *testing.T) {
 		"Sentinels": strings.Repeat("a,", 1000) + "a?master=m",
 	} {
 		_, err := redlock.ParseNodes(input)
-		wantConfigCause(t, name, err, "the limit is")
+		requireConfigCause(t, name, err, "the limit is")
 	}
 	_, err := redlock.New(redlock.Config{KeyPrefix: long})
-	wantConfigCause(t, "prefix", err, "key_prefix: too long")
-	wantConfigCause(t, "document", new(redlock.Config).UnmarshalJSON(make([]byte, 1<<20+1)), "the limit is")
+	requireConfigCause(t, "prefix", err, "key_prefix: too long")
+	requireConfigCause(t, "document", new(redlock.Config).UnmarshalJSON(make([]byte, 1<<20+1)), "the limit is")
 	entries := `{"owner": [` + strings.Repeat("1,", 100000) + "1]}"
-	wantConfigCause(t, "entries", new(redlock.Config).UnmarshalJSON([]byte(entries)), "the limit is")
+	requireConfigCause(t, "entries", new(redlock.Config).UnmarshalJSON([]byte(entries)), "the limit is")
 	_, err = redlock.ParseNode("redis://:p/" + strings.Repeat("@", 20000) + "a")
-	wantConfigCause(t, "@", err, "percent-encode")
+	requireConfigCause(t, "@", err, "percent-encode")
 }

@@ -66,7 +66,7 @@ func TestParseDuration_Invalid(t *testing.T) {
 		for _, text := range texts {
 			for name, read := range durationReaders {
 				_, err := read(text)
-				wantConfigCause(t, name+": "+text, err, cause)
+				requireConfigCause(t, name+": "+text, err, cause)
 			}
 		}
 	}
@@ -109,7 +109,7 @@ func TestParseNodes_ListForm(t *testing.T) {
 	} {
 		for _, input := range inputs {
 			_, err := redlock.ParseNodes(input)
-			wantConfigCause(t, input, err, cause)
+			requireConfigCause(t, input, err, cause)
 		}
 	}
 }
@@ -149,7 +149,7 @@ func TestParseNodes_SentinelForm(t *testing.T) {
 	} {
 		for _, input := range inputs {
 			_, err := redlock.ParseNodes(input)
-			wantConfigCause(t, input, err, cause)
+			requireConfigCause(t, input, err, cause)
 		}
 	}
 }

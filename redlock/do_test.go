@@ -9,7 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -40,16 +43,20 @@ func TestDo_Nested(t *testing.T) {
 			return ctx
 		}
 		var later sync.WaitGroup
-		r.must(r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
+		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
 			for _, inner := range []context.Context{ctx, derive(ctx), r.mustLock(r.Manager, "b").Context(derive(ctx))} {
 				if err := r.Do(inner, "a", noWork); !errors.Is(err, redlock.ErrAlreadyHeld) {
 					t.Errorf("got %v, want ErrAlreadyHeld", err)
 				}
 			}
 			for _, detached := range []context.Context{context.WithoutCancel(ctx), derive(context.WithoutCancel(ctx))} {
-				later.Go(func() { r.must(r.Do(detached, "a", noWork)) })
+				later.Go(func() {
+					if err := r.Do(detached, "a", noWork); err != nil {
+						t.Errorf("Do with a detached context = %v, want nil", err)
+					}
+				})
 			}
-			passTime(time.Second)
+			advance(time.Second)
 			return r.Do(ctx, "c", noWork)
 		}))
 		later.Wait()
@@ -58,18 +65,18 @@ func TestDo_Nested(t *testing.T) {
 
 // WithWait outlasts an outage, does not limit the function, and does not hold up callers without it.
 func TestWithWait_Outage(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, (*fakeredis.Node).Kill)
 		time.AfterFunc(8*time.Second, func() { each(r.nodes, (*fakeredis.Node).Start) })
 		var queued sync.WaitGroup
 		queued.Go(func() {
-			passFor(time.Millisecond)
+			sleep(time.Millisecond)
 			if _, err := r.Lock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("without WithWait: got %v", err)
 			}
 		})
-		r.must(r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			passFor(20 * time.Second)
+		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
+			sleep(20 * time.Second)
 			return ctx.Err()
 		}, redlock.WithWait(11*time.Second)))
 		queued.Wait()
@@ -82,8 +89,8 @@ func TestWithWait_Exhausted(t *testing.T) {
 		prepare func(*rig)
 		want    error
 	}
-	inEach(t, 3, redlock.Config{}, map[string]row{
-		"held elsewhere": {func(r *rig) { r.mustLock(r.manager(redlock.Config{}), "a") }, redlock.ErrTaken},
+	forEachCase(t, 3, redlock.Config{}, map[string]row{
+		"held elsewhere": {func(r *rig) { r.mustLock(r.newManager(redlock.Config{}), "a") }, redlock.ErrTaken},
 		"held here":      {func(r *rig) { r.mustLock(r.Manager, "a") }, redlock.ErrTaken},
 		"killed":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Kill) }, redlock.ErrNoQuorum},
 		"paused":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Pause) }, redlock.ErrNoQuorum},
@@ -98,7 +105,7 @@ func TestWithWait_Exhausted(t *testing.T) {
 					t.Errorf("got %v after %v, want %v after %v", err, time.Since(start), row.want, wait)
 				}
 			})
-			passTime(time.Millisecond)
+			advance(time.Millisecond)
 		}
 		callers.Wait()
 		if _, err := r.Lock(t.Context(), "a", redlock.WithWait(0)); !errors.Is(err, row.want) {
@@ -108,7 +115,7 @@ func TestWithWait_Exhausted(t *testing.T) {
 }
 
 // loopDo makes callers repeat 20ms of work under "a" until the test ends, and counts their turns.
-func (r *rig) loopDo(callers int) *atomic.Int64 {
+func loopDo(r *rig, callers int) *atomic.Int64 {
 	turns := new(atomic.Int64)
 	var loops sync.WaitGroup
 	r.t.Cleanup(loops.Wait)
@@ -117,7 +124,7 @@ func (r *rig) loopDo(callers int) *atomic.Int64 {
 			for r.t.Context().Err() == nil {
 				_ = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
 					turns.Add(1)
-					passFor(20 * time.Millisecond)
+					sleep(20 * time.Millisecond)
 					return nil
 				})
 			}
@@ -137,13 +144,13 @@ func TestDo_Fairness(t *testing.T) {
 					host.Path(n).SetDelay(distance/2, distance/2)
 					cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprintf("10.0.0.%d", i+1), Dialer: host.DialContext})
 				}
-				far := r.manager(cfg)
-				r.must(far.Ping(t.Context()))
-				turns := r.loopDo(callers)
+				far := r.newManager(cfg)
+				require.NoError(t, far.Ping(t.Context()))
+				turns := loopDo(r, callers)
 				for range 5 {
-					passTime(110 * time.Millisecond)
+					advance(110 * time.Millisecond)
 					before := turns.Load()
-					r.must(far.Do(within(t, 5*time.Second), "a", noWork))
+					require.NoError(t, far.Do(withTimeout(t, 5*time.Second), "a", noWork))
 					if n := turns.Load() - before; n > maxTurns {
 						t.Errorf("%v away from %d callers: waited %d turns", distance, callers, n)
 					}
@@ -156,10 +163,10 @@ func TestDo_Fairness(t *testing.T) {
 // A subscriber that never acquires the lock costs a looping process little.
 func TestDo_PassiveSubscriber(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		monitor := r.client(nodeAddress(0), r.net.DialContext).Subscribe(t.Context(), "redlock:released:0:a")
+		monitor := r.newClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
 		defer monitor.Close()
-		turns := r.loopDo(1)
-		passTime(10 * time.Second)
+		turns := loopDo(r, 1)
+		advance(10 * time.Second)
 		if n := turns.Load(); n < 400 {
 			t.Errorf("%d turns of a possible 500", n)
 		}

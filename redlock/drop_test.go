@@ -8,15 +8,18 @@ import (
 	"time"
 	"weak"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// unowned returns a manager that the rig does not close or refer to.
-func (r *rig) unowned(cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
+// newUnownedManager returns a manager that the rig does not close or refer to.
+func newUnownedManager(r *rig, cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
 	r.t.Helper()
-	m := r.manager(cfg, opts...)
-	r.all[len(r.all)-1] = nil
-	r.all = r.all[:len(r.all)-1]
+	m := r.newManager(cfg, opts...)
+	r.managers[len(r.managers)-1] = nil
+	r.managers = r.managers[:len(r.managers)-1]
 	return m
 }
 
@@ -24,7 +27,7 @@ func (r *rig) unowned(cfg redlock.Config, opts ...redlock.Option) *redlock.Manag
 func collectUntil(done func() bool) bool {
 	for range 60 {
 		runtime.GC()
-		passTime(time.Second)
+		advance(time.Second)
 		if done() {
 			return true
 		}
@@ -32,35 +35,37 @@ func collectUntil(done func() bool) bool {
 	return false
 }
 
-func (r *rig) connections() (total int) {
+func countConnections(r *rig) (total int) {
 	for _, n := range r.nodes {
 		total += len(n.Conns())
 	}
 	return total
 }
 
-func (r *rig) mustDisconnect() {
+func requireDisconnected(r *rig) {
 	r.t.Helper()
-	if !collectUntil(func() bool { return r.connections() == 0 }) {
-		r.t.Errorf("%d connections remain", r.connections())
+	if !collectUntil(func() bool { return countConnections(r) == 0 }) {
+		r.t.Errorf("%d connections remain", countConnections(r))
 	}
 }
 
 // A dropped manager leaves no connection, whatever it has done. The bubble fails if it leaves a goroutine.
 func TestDrop(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(*rig, *redlock.Manager){
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig, *redlock.Manager){
 		"unlock": func(r *rig, m *redlock.Manager) { r.mustUnlock(r.mustLock(m, "a", redlock.WithTTL(time.Hour))) },
-		"detach": func(r *rig, m *redlock.Manager) { r.must(r.mustLock(m, "a", redlock.WithNoExpiry()).Detach()) },
+		"detach": func(r *rig, m *redlock.Manager) {
+			require.NoError(t, r.mustLock(m, "a", redlock.WithNoExpiry()).Detach())
+		},
 		"expire": func(r *rig, m *redlock.Manager) { r.mustLock(m, "a", redlock.WithTTL(time.Second)) },
 		"token":  func(r *rig, m *redlock.Manager) { r.mustUnlock(r.mustLock(m, "a", redlock.WithToken("mine"))) },
 		"list": func(r *rig, m *redlock.Manager) {
 			_, err := m.List(r.t.Context(), "")
-			r.must(err)
+			require.NoError(t, err)
 		},
-		"timeout": func(r *rig, m *redlock.Manager) { r.waitBehindKey(m, time.Hour) },
-		"wait":    func(r *rig, m *redlock.Manager) { r.waitBehindKey(m, time.Second) },
+		"timeout": func(r *rig, m *redlock.Manager) { waitBehindKey(r, m, time.Hour) },
+		"wait":    func(r *rig, m *redlock.Manager) { waitBehindKey(r, m, time.Second) },
 		"abandoned keys": func(r *rig, m *redlock.Manager) {
-			r.failUnlock(r.mustLock(m, "a", jobToken, redlock.WithTTL(time.Hour)))
+			failUnlock(r, r.mustLock(m, "a", jobToken, redlock.WithTTL(time.Hour)))
 		},
 		"dead node": func(r *rig, m *redlock.Manager) {
 			r.nodes[0].Kill()
@@ -68,14 +73,15 @@ func TestDrop(t *testing.T) {
 		},
 	}, func(_ *testing.T, r *rig, use func(*rig, *redlock.Manager)) {
 		var m *redlock.Manager // its own hooks do not keep it alive
-		m = r.unowned(redlock.Config{}, redlock.WithHooks(redlock.Hooks{NodeUp: func(redlock.NodeEvent) { m.Held() }}))
+		hooks := redlock.Hooks{NodeUp: func(redlock.NodeEvent) { m.Held() }}
+		m = newUnownedManager(r, redlock.Config{}, redlock.WithHooks(hooks))
 		use(r, m)
-		r.mustDisconnect()
+		requireDisconnected(r)
 	})
 }
 
 // waitBehindKey has m wait two seconds for a key with the given TTL.
-func (r *rig) waitBehindKey(m *redlock.Manager, ttl time.Duration) {
+func waitBehindKey(r *rig, m *redlock.Manager, ttl time.Duration) {
 	for _, n := range r.nodes {
 		n.Set("a", "theirs", ttl)
 	}
@@ -88,14 +94,14 @@ func (r *rig) waitBehindKey(m *redlock.Manager, ttl time.Duration) {
 // waits again keeps them for the next time.
 func TestDrop_Subscription(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		m := r.manager(redlock.Config{})
+		m := r.newManager(redlock.Config{})
 		r.mustUnlock(r.mustLock(m, "a"))
-		passTime(time.Second)
-		before := r.connections()
+		advance(time.Second)
+		before := countConnections(r)
 		for i, want := range []int{0, 3} {
-			r.waitBehindKey(m, time.Second)
-			passTime(100*time.Millisecond + time.Duration(i)*10*time.Second)
-			if got := r.connections() - before; got != want {
+			waitBehindKey(r, m, time.Second)
+			advance(100*time.Millisecond + time.Duration(i)*10*time.Second)
+			if got := countConnections(r) - before; got != want {
 				t.Errorf("wait %d has left %d connections, want %d", i+1, got, want)
 			}
 		}
@@ -105,41 +111,41 @@ func TestDrop_Subscription(t *testing.T) {
 // A renewed lock lasts although nothing refers to it or to its manager.
 func TestDrop_RenewedLock(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := weak.Make(r.mustLock(r.unowned(redlock.Config{}), "a", redlock.WithAutoRenew()))
+		lock := weak.Make(r.mustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithAutoRenew()))
 		if collectUntil(func() bool { return !r.nodes[0].Exists("a") }) {
 			t.Fatal("the lock has expired")
 		}
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 		r.mustUnlock(lock.Value())
-		r.mustDisconnect()
+		requireDisconnected(r)
 	})
 }
 
 // A dropped manager finishes its pending releases.
 func TestDrop_PendingRelease(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.unowned(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		lock := r.mustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithTTL(time.Hour))
 		r.nodes[2].Kill()
 		r.mustUnlock(lock)
-		if collectUntil(func() bool { return r.connections() == 0 }) {
+		if collectUntil(func() bool { return countConnections(r) == 0 }) {
 			t.Error("the manager has stopped with a pending release")
 		}
 		r.nodes[2].Start()
-		r.mustDisconnect()
-		r.mustHave("a", 0)
+		requireDisconnected(r)
+		r.requireKeys("a", 0)
 	})
 }
 
 // The first lock of a manager sends under 1.5 kB to a server that has the scripts.
 func TestFirstLock_Bytes(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
 		var cfg redlock.Config
 		if len(r.clients) > 0 {
 			cfg.Nodes = []redlock.Node{redlock.Client(r.clients[0])}
 		}
-		before := len(r.nodes[0].Commands())
-		r.mustUnlock(r.mustLock(r.manager(cfg), "a"))
+		before := r.commandCount()
+		r.mustUnlock(r.mustLock(r.newManager(cfg), "a"))
 		size := 0
 		commands := r.nodes[0].Commands()[before:]
 		for _, c := range commands {
@@ -158,14 +164,14 @@ func TestFirstLock_Bytes(t *testing.T) {
 // A release that a closed client can never send does not keep a dropped manager's goroutines, which
 // would fail the bubble.
 func TestDrop_ClosedClient(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
+	forEachCase(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
 		"generated token":  {redlock.WithNoExpiry()},
 		"given token":      {redlock.WithTTL(time.Hour), jobToken},
 		"given, no expiry": {redlock.WithNoExpiry(), jobToken},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		client := r.client(nodeAddress(0), r.net.DialContext)
-		lock := r.mustLock(r.unowned(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}}), "a", opts...)
-		r.must(client.Close())
+		client := r.newClient(redis.Options{})
+		lock := r.mustLock(newUnownedManager(r, onClient(client)), "a", opts...)
+		require.NoError(t, client.Close())
 		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}

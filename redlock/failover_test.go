@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,9 +19,9 @@ func TestANodeBehindAFailoverAddressVotesWithWhicheverMasterIsThere(t *testing.T
 	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
 		at := 0
 		for _, next := range []int{3, 0, 3, 0} {
-			r.connected()
+			r.connect()
 			lock := r.mustLock(r.Manager, "a")
-			r.mustHave("a", 3)
+			r.requireKeys("a", 3)
 			if !r.nodes[at].Exists("a") {
 				t.Errorf("server %d is there, and does not vote", at)
 			}
@@ -28,21 +29,21 @@ func TestANodeBehindAFailoverAddressVotesWithWhicheverMasterIsThere(t *testing.T
 			leadTo(leads, next)
 			r.nodes[at].KillClients()
 			at = next
-			passTime(time.Second)
+			advance(time.Second)
 		}
 	})
 }
 
 func TestAServerThatBecomesAReplicaIsLeftAndItsAddressDialledAgain(t *testing.T) {
 	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
-		r.connected()
+		r.connect()
 		r.nodes[0].SetRole("slave")
 		r.nodes[0].FailWith("set", "READONLY You can't write against a read only replica.")
 		leadTo(leads, 3)
 		r.mustUnlock(r.mustLock(r.Manager, "a")) // on the other two; this one is found out
-		passTime(time.Second)
+		advance(time.Second)
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 		if n := len(r.nodes[0].Conns()); n != 0 || !r.nodes[3].Exists("a") {
 			t.Errorf("%d connections to the replica are left, and the new master votes: %v", n, r.nodes[3].Exists("a"))
 		}
@@ -51,26 +52,26 @@ func TestAServerThatBecomesAReplicaIsLeftAndItsAddressDialledAgain(t *testing.T)
 
 func TestAServerThatHasBecomeAWritableReplicaVotesNoLonger(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[0].SetRole("slave")
-		passTime(6 * time.Second) // it refuses nothing: only a question tells its role
+		advance(6 * time.Second) // it refuses nothing: only a question tells its role
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 2)
+		r.requireKeys("a", 2)
 	})
 }
 
 func TestALoadBalancerIsRefusedWhileItLeadsToSeveralMastersAndNotForGood(t *testing.T) {
 	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
-		r.connected()
+		r.connect()
 		leadInTurn(leads, 0, 3)
 		r.nodes[0].KillClients()
-		passTime(time.Second)
+		advance(time.Second)
 		if _, ok := errors.AsType[*redlock.ConfigError](r.Ping(t.Context())); !ok {
 			t.Error("a load balancer votes")
 		}
 		leadTo(leads, 3)
-		passTime(10 * time.Second)
-		r.connected()
+		advance(10 * time.Second)
+		r.connect()
 	})
 }
 
@@ -81,7 +82,7 @@ func behindAnAddress(t *testing.T, f func(t *testing.T, r *rig, leads *atomic.Po
 	bubble(t, 4, redlock.Config{}, func(t *testing.T, r *rig) {
 		var leads atomic.Pointer[func() int]
 		leadTo(&leads, 0)
-		r.Manager = r.manager(redlock.Config{Nodes: []redlock.Node{
+		r.Manager = r.newManager(redlock.Config{Nodes: []redlock.Node{
 			{Host: "redis.internal", Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return r.net.DialContext(ctx, network, nodeAddress((*leads.Load())()))
 			}},
@@ -107,26 +108,24 @@ func leadInTurn(leads *atomic.Pointer[func() int], servers ...int) {
 func TestBalancer_FirstUse(t *testing.T) {
 	kinds := map[string]func(*rig, dialer) redlock.Node{
 		"address": func(_ *rig, dial dialer) redlock.Node { return redlock.Node{Host: "redis.internal", Dialer: dial} },
-		"client":  func(r *rig, dial dialer) redlock.Node { return redlock.Client(r.client("redis.internal:6379", dial)) },
+		"client": func(r *rig, dial dialer) redlock.Node {
+			return redlock.Client(r.newClient(redis.Options{Addr: "redis.internal:6379", Dialer: dial}))
+		},
 		"busy client": func(r *rig, dial dialer) redlock.Node {
-			client := r.client("redis.internal:6379", dial)
+			client := r.newClient(redis.Options{Addr: "redis.internal:6379", Dialer: dial})
 			(&application{client: client}).fillPools(r.t.Context())
 			return redlock.Client(client)
 		},
 		"one connection": func(r *rig, dial dialer) redlock.Node {
-			options := *r.client("redis.internal:6379", dial).Options()
-			options.PoolSize = 1
-			options.PipelinePoolSize = -1
-			options.PushNotificationProcessor = nil
-			r.clients = append(r.clients, redis.NewClient(&options))
-			return redlock.Client(r.clients[len(r.clients)-1])
+			options := redis.Options{Addr: "redis.internal:6379", Dialer: dial, PoolSize: 1, PipelinePoolSize: -1}
+			return redlock.Client(r.newClient(options))
 		},
 	}
-	inEach(t, 2, redlock.Config{}, kinds, func(t *testing.T, r *rig, kind func(*rig, dialer) redlock.Node) {
-		r.slowDown()
+	forEachCase(t, 2, redlock.Config{}, kinds, func(t *testing.T, r *rig, kind func(*rig, dialer) redlock.Node) {
+		r.setRoundTrip(rtt)
 		var leads atomic.Pointer[func() int]
 		leadInTurn(&leads, 0, 1)
-		m := r.manager(redlock.Config{Nodes: []redlock.Node{kind(r,
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{kind(r,
 			func(ctx context.Context, network, _ string) (net.Conn, error) {
 				return r.net.DialContext(ctx, network, nodeAddress((*leads.Load())()))
 			})}})
@@ -134,23 +133,23 @@ func TestBalancer_FirstUse(t *testing.T) {
 			if _, err := m.TryLock(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "load balancer") {
 				t.Fatalf("TryLock = %v, want an error about the load balancer", err)
 			}
-			passTime(time.Second)
+			advance(time.Second)
 		}
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 
 		r.nodes[1].SetRole("slave")
-		passTime(time.Minute)
-		r.must(m.Ping(t.Context()))
+		advance(time.Minute)
+		require.NoError(t, m.Ping(t.Context()))
 	})
 }
 
 // Managers on one client check its address only once.
 func TestBalancer_SharedClient(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		a := r.application(redis.Options{})
+		a := newApplication(r, redis.Options{})
 		before := a.dials.Load()
 		for range 10 {
-			r.must(r.manager(redlock.Config{Nodes: []redlock.Node{redlock.Client(a.client)}}).Ping(t.Context()))
+			require.NoError(t, r.newManager(onClient(a.client)).Ping(t.Context()))
 		}
 		if n := a.dials.Load() - before; n > 0 {
 			t.Errorf("%d new connections", n)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -43,7 +44,7 @@ func TestEachHolderHasAHigherFenceThanAllBefore(t *testing.T) {
 		}
 		bubble(t, 3, cfg, func(t *testing.T, r *rig) {
 			rng := rand.New(rand.NewPCG(seed, 15))
-			managers := []*redlock.Manager{r.Manager, r.manager(cfg)}
+			managers := []*redlock.Manager{r.Manager, r.newManager(cfg)}
 			last := uint64(0)
 			for range 15 {
 				node := r.nodes[rng.IntN(3)]
@@ -82,11 +83,8 @@ func TestEachHolderHasAHigherFenceThanAllBefore(t *testing.T) {
 // number from them.
 func TestTheNextHolderHasAHigherFenceWhicheverMajorityHeHas(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		ahead := fmt.Sprint(time.Now().Add(time.Hour).UnixMicro())
-		for slot := range 1024 {
-			r.nodes[0].Do("HSET", "redlock:{fence}", fmt.Sprint(slot), ahead)
-		}
-		r.connected()
+		advanceFences(r.nodes[0], time.Hour)
+		r.connect()
 		r.nodes[2].SetDelay(0, time.Millisecond)
 		first := r.mustLock(r.Manager, "a", redlock.WithFence())
 		r.mustUnlock(first)
@@ -98,24 +96,24 @@ func TestTheNextHolderHasAHigherFenceWhicheverMajorityHeHas(t *testing.T) {
 }
 
 func TestAFenceStaysWithItsLock(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), redlock.WithAutoRenew(), redlock.WithTTL(time.Minute))
 		fence := lock.Fence()
 		r.nodes[0].FlushAll()
-		r.must(lock.Extend(t.Context(), 0))
-		passTime(5 * time.Minute)
-		r.mustHave("a", 3)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		advance(5 * time.Minute)
+		r.requireKeys("a", 3)
 		state, err := r.Inspect(t.Context(), "a")
 		if err != nil || state.Fence != fence || state.Token != lock.Token() || lock.Fence() != fence || !lock.Valid() {
 			t.Errorf("got %+v, %v, want the fence %d", state, err, fence)
 		}
-		r.must(lock.Detach())
+		require.NoError(t, lock.Detach())
 		resumed, err := r.Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
 		if err != nil || resumed.Fence() != fence {
 			t.Fatalf("got %v, %v", resumed, err)
 		}
 		r.mustUnlock(resumed)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -124,7 +122,7 @@ func TestHooksAreToldTheFenceOfALock(t *testing.T) {
 	tell := func(e redlock.LockEvent) { told = append(told, e.Fence) }
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence())
-		r.must(lock.Extend(t.Context(), 0))
+		require.NoError(t, lock.Extend(t.Context(), 0))
 		r.mustUnlock(lock)
 		if want := lock.Fence(); want == 0 || !slices.Equal(told, []uint64{want, want, want}) {
 			t.Errorf("they were told %d, want %d", told, want)
@@ -133,22 +131,20 @@ func TestHooksAreToldTheFenceOfALock(t *testing.T) {
 }
 
 func TestALockIsResumedWithItsFenceWhicheverNodesAreLeft(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]redlock.LockOption{
+	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
 		"one that expires": redlock.WithTTL(time.Hour), "one without expiry": redlock.WithNoExpiry(),
 	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
-		ahead := strconv.FormatInt(time.Now().Add(5*time.Second).UnixMicro(), 10)
-		for counter := range 1024 {
-			r.nodes[0].Do("HSET", "redlock:{fence}", strconv.Itoa(counter), ahead)
-		}
-		r.connected()
+		advanceFences(r.nodes[0], 5*time.Second)
+		r.connect()
 		r.nodes[2].SetDelay(0, 10*time.Millisecond) // it is not told the fence that the others agree on
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), expiry)
-		passTime(2 * time.Minute) // what does not expire has been confirmed, there too
-		r.must(lock.Detach())
+		advance(2 * time.Minute) // what does not expire has been confirmed, there too
+		require.NoError(t, lock.Detach())
 		r.nodes[0].Kill()
-		passTime(time.Second)
-		resumed, err := r.manager(redlock.Config{}).Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
-		if r.must(err); err == nil && resumed.Fence() != lock.Fence() {
+		advance(time.Second)
+		resumed, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
+		require.NoError(t, err)
+		if resumed.Fence() != lock.Fence() {
 			t.Errorf("it had %d, and has %d", lock.Fence(), resumed.Fence())
 		}
 	})
@@ -158,9 +154,8 @@ func TestATokenThatIsUsedAgainHasAHigherFence(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		opts := []redlock.LockOption{redlock.WithToken("mine"), redlock.WithFence()}
 		first := r.mustLock(r.Manager, "a", opts...)
-		if _, err := r.manager(redlock.Config{}).TryLock(t.Context(), "a", opts...); !errors.Is(err, redlock.ErrAlreadyHeld) {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.newManager(redlock.Config{}).TryLock(t.Context(), "a", opts...)
+		require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
 		r.mustUnlock(first)
 		if second := r.mustLock(r.Manager, "a", opts...); second.Fence() <= first.Fence() {
 			t.Errorf("%d follows %d", second.Fence(), first.Fence())
@@ -170,7 +165,7 @@ func TestATokenThatIsUsedAgainHasAHigherFence(t *testing.T) {
 
 func TestLocksWithAndWithoutAFenceExcludeEachOther(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		other := r.manager(redlock.Config{})
+		other := r.newManager(redlock.Config{})
 		for _, opts := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
 			lock := r.mustLock(r.Manager, "a", opts...)
 			for _, tried := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
@@ -210,7 +205,7 @@ func TestAResourceThatChecksTheFenceIsNeverWrittenByAPausedHolder(t *testing.T) 
 			newest := uint64(0)
 			var work sync.WaitGroup
 			for worker := range uint64(3) {
-				m := r.manager(redlock.Config{TTL: 100 * time.Millisecond})
+				m := r.newManager(redlock.Config{TTL: 100 * time.Millisecond})
 				work.Go(func() {
 					rng := rand.New(rand.NewPCG(seed, worker))
 					for range 10 {
@@ -220,7 +215,7 @@ func TestAResourceThatChecksTheFenceIsNeverWrittenByAPausedHolder(t *testing.T) 
 							return
 						}
 						if rng.IntN(3) == 0 {
-							passFor(time.Duration(rng.IntN(int(300 * time.Millisecond)))) // it is stopped
+							sleep(time.Duration(rng.IntN(int(300 * time.Millisecond)))) // it is stopped
 						}
 						mu.Lock()
 						if lock.Fence() < newest {
@@ -265,10 +260,10 @@ func TestANodeThatHasForgottenALockGivesItToNobodyBeforeItsEnd(t *testing.T) {
 			t.Parallel()
 			bubble(t, 3, guarded(), func(t *testing.T, r *rig) {
 				_ = r.Ping(t.Context())
-				passTime(63 * time.Second) // the new nodes are admitted, and were waited for once
-				r.must(r.Ping(t.Context()))
-				other := r.manager(guarded())
-				r.must(other.Ping(t.Context()))
+				advance(63 * time.Second) // the new nodes are admitted, and were waited for once
+				require.NoError(t, r.Ping(t.Context()))
+				other := r.newManager(guarded())
+				require.NoError(t, other.Ping(t.Context()))
 				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
 				r.nodes[2].Do("DEL", "a") // as if only two had it
 				forget(r.nodes[0])
@@ -277,11 +272,11 @@ func TestANodeThatHasForgottenALockGivesItToNobodyBeforeItsEnd(t *testing.T) {
 					if got, err := other.TryLock(t.Context(), "a"); err == nil {
 						t.Fatalf("another one has it: %v", got)
 					}
-					passTime(time.Second)
+					advance(time.Second)
 				}
-				passTime(5 * time.Second)
+				advance(5 * time.Second)
 				r.nodes[1].Kill() // its vote is needed again
-				passTime(time.Second)
+				advance(time.Second)
 				r.mustLock(other, "a")
 			})
 		})
@@ -295,8 +290,8 @@ func TestWithoutTheGuardANodeThatForgetsCanGiveAHeldLockAway(t *testing.T) {
 		r.nodes[0].Kill()
 		r.nodes[0].StartEmpty()
 		r.nodes[2].Start()
-		passTime(time.Second)
-		if r.mustLock(r.manager(redlock.Config{}), "a"); !lock.Valid() {
+		advance(time.Second)
+		if r.mustLock(r.newManager(redlock.Config{}), "a"); !lock.Valid() {
 			t.Error("the first holder has lost it in time")
 		}
 	})
@@ -309,7 +304,7 @@ func TestANewDeploymentWaitsForTheGuardOnceOrIsAdmitted(t *testing.T) {
 	hooks := redlock.Hooks{NodeDown: func(redlock.NodeEvent) { down++ }}
 	bubble(t, 3, guarded(), func(t *testing.T, r *rig) {
 		_ = r.Ping(t.Context())
-		passTime(time.Second)
+		advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(err.Error(), "quarantined until 2000-01-01") {
 			t.Errorf("got %v", err)
@@ -317,21 +312,21 @@ func TestANewDeploymentWaitsForTheGuardOnceOrIsAdmitted(t *testing.T) {
 		if !strings.Contains(log.String(), "redlock: node is quarantined until ") || down != 3 {
 			t.Errorf("%d hooks were called, and logged was %s", down, log.String())
 		}
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
 
 		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() })
 		begun := time.Now()
-		lock, err := r.Lock(within(t, time.Hour), "a")
+		lock, err := r.Lock(withTimeout(t, time.Hour), "a")
 		for errors.Is(err, redlock.ErrNoQuorum) {
-			lock, err = r.Lock(within(t, time.Hour), "a")
+			lock, err = r.Lock(withTimeout(t, time.Hour), "a")
 		}
 		if waited := time.Since(begun); err != nil || waited < time.Minute || waited > 63*time.Second {
 			t.Fatalf("after %v: %v", waited, err)
 		}
 		r.mustUnlock(lock)
 		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.Start() }) // a planned restart, with the data
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		synctest.Wait()
 		r.mustLock(r.Manager, "a")
 	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), redlock.WithHooks(hooks))
@@ -340,13 +335,13 @@ func TestANewDeploymentWaitsForTheGuardOnceOrIsAdmitted(t *testing.T) {
 func TestNodesAreRestartedOrReplacedOneAfterTheOtherWhileLocksAreTaken(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, guarded(), func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		for _, node := range r.nodes {
 			node.Kill()
 			node.StartEmpty()
 			for range 63 { // then it votes: the next one is away
 				r.mustUnlock(r.mustLock(r.Manager, "a"))
-				passTime(time.Second)
+				advance(time.Second)
 			}
 		}
 	})
@@ -354,12 +349,9 @@ func TestNodesAreRestartedOrReplacedOneAfterTheOtherWhileLocksAreTaken(t *testin
 
 func TestAFenceThatTooFewNodesAgreeOnIsAnErrorThatCanBeRead(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		ahead := fmt.Sprint(time.Now().Add(time.Hour).UnixMicro())
-		for counter := range 1024 {
-			r.nodes[0].Do("HSET", "redlock:{fence}", fmt.Sprint(counter), ahead)
-		}
+		advanceFences(r.nodes[0], time.Hour)
 		r.nodes[2].Set("a", "another's", 0)
-		r.connected()
+		r.connect()
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.SetDelay(0, 10*time.Millisecond) })
 		asked := 0
 		r.nodes[1].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -379,17 +371,25 @@ func TestAFenceThatTooFewNodesAgreeOnIsAnErrorThatCanBeRead(t *testing.T) {
 // After a loss of data, a caller that was slow to connect still gets a higher fencing token.
 func TestFence_SlowCallerAfterRestart(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		slow := r.process(redlock.Config{})
+		slow := r.newProcess(redlock.Config{})
 		slow.freeze()
-		won := r.waitFor(slow.Manager, "a", redlock.WithFence())
-		passTime(100 * time.Millisecond)
+		won := r.lockAsync(slow.Manager, "a", redlock.WithFence())
+		advance(100 * time.Millisecond)
 		previous := r.mustLock(r.Manager, "a", redlock.WithFence())
 		r.mustUnlock(previous)
-		passTime(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		each(r.nodes, (*fakeredis.Node).StartEmpty)
 		each(slow.paths, func(path *fakeredis.Path) { path.Stall(false) })
 		if next := <-won; next.Fence() <= previous.Fence() {
 			t.Errorf("the fencing token %d follows %d", next.Fence(), previous.Fence())
 		}
 	})
+}
+
+// advanceFences sets all fencing counters of a node to those of a clock that is ahead by d.
+func advanceFences(node *fakeredis.Node, d time.Duration) {
+	ahead := strconv.FormatInt(time.Now().Add(d).UnixMicro(), 10)
+	for counter := range 1024 {
+		node.Do("HSET", "redlock:{fence}", strconv.Itoa(counter), ahead)
+	}
 }

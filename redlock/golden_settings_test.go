@@ -132,7 +132,7 @@ func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 				fault(f.Node)
 			}
 			_ = r.Ping(t.Context())
-			passTime(5 * time.Second)
+			advance(5 * time.Second)
 			err = r.Ping(t.Context())
 		})
 		return err
@@ -142,7 +142,7 @@ func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 // written are the mistakes of a section whose headings are what a user wrote.
 func written(t *testing.T, section string, read func(text string) error) (all []told) {
 	t.Helper()
-	_, text, _ := strings.Cut(fileText(t, errorsGolden), "\n== "+section+"\n")
+	_, text, _ := strings.Cut(readFile(t, errorsGolden), "\n== "+section+"\n")
 	text, _, _ = strings.Cut(text, "\n== ")
 	for line := range strings.Lines(text) {
 		if heading := strings.TrimSpace(line); heading != "" && line[0] != '\t' {
@@ -209,7 +209,7 @@ var settingErrors = []told{
 	{"Client(nil)", ofFields(redlock.Client(nil))},
 	{"Client of a Ring", ofFields(redlock.Client(new(redis.Ring)))},
 	{"Client that is an AutoPipeliner", func(t *testing.T) error {
-		pipeliner, err := newClient("10.0.0.2:6379").AutoPipeline()
+		pipeliner, err := unusedClient("10.0.0.2:6379").AutoPipeline()
 		if err != nil {
 			return err
 		}
@@ -217,14 +217,14 @@ var settingErrors = []told{
 		return ofFields(redlock.Client(pipeliner))(t)
 	}},
 	{"Client and a DB", func(t *testing.T) error {
-		n := redlock.Client(newClient("10.0.0.2:6379"))
+		n := redlock.Client(unusedClient("10.0.0.2:6379"))
 		n.DB = 1
 		return ofFields(n)(t)
 	}},
 }
 
-// newClient makes a client that is never used, and so needs no end.
-func newClient(addr string) *redis.Client { return redis.NewClient(&redis.Options{Addr: addr}) }
+// unusedClient returns a client that never connects, and so need not be closed.
+func unusedClient(addr string) *redis.Client { return redis.NewClient(&redis.Options{Addr: addr}) }
 
 // ofTry is the error of a TryLock.
 func ofTry(resource string, opts ...redlock.LockOption) func(t *testing.T) error {
@@ -265,7 +265,7 @@ func ofOtherData(call func(r *rig) error) func(t *testing.T) error {
 }
 
 var argumentErrors = []told{
-	{"TryLock of a name that other data has", ofOtherData(func(r *rig) error { return r.take(r.t.Context()) })},
+	{"TryLock of a name that other data has", ofOtherData(func(r *rig) error { return tryLockReport(r.t.Context(), r) })},
 	{"Lock of it", ofOtherData(func(r *rig) error {
 		_, err := r.Lock(r.t.Context(), "report")
 		return err
@@ -284,7 +284,7 @@ var argumentErrors = []told{
 	{"WithMaxHold and WithNoExpiry", ofTry("report", redlock.WithMaxHold(time.Second), redlock.WithNoExpiry())},
 	{"WithAutoRenew and WithNoExpiry", ofTry("report", redlock.WithAutoRenew(), redlock.WithNoExpiry())},
 	{"WithAutoRenew and too short a TTL", onThree(func(t *testing.T, r *rig) error {
-		_, err := r.manager(redlock.Config{RenewInterval: 4 * time.Second}).
+		_, err := r.newManager(redlock.Config{RenewInterval: 4 * time.Second}).
 			TryLock(t.Context(), "report", redlock.WithAutoRenew(), redlock.WithTTL(time.Second))
 		return err
 	})},
@@ -301,7 +301,8 @@ var argumentErrors = []told{
 		return err
 	})},
 	{"WithNoExpiry and a RestartGuard", onThree(func(t *testing.T, r *rig) error {
-		_, err := r.manager(redlock.Config{RestartGuard: time.Minute}).TryLock(t.Context(), "report", redlock.WithNoExpiry())
+		m := r.newManager(redlock.Config{RestartGuard: time.Minute})
+		_, err := m.TryLock(t.Context(), "report", redlock.WithNoExpiry())
 		return err
 	})},
 	{"Admit without a RestartGuard", onThree(func(t *testing.T, r *rig) error { return r.Admit(t.Context()) })},
@@ -313,7 +314,7 @@ var argumentErrors = []told{
 	{"ExtendBy 292 years", ofExtendBy(math.MaxInt64)},
 	{"Unlock of nil", onThree(func(t *testing.T, r *rig) error { return r.Unlock(t.Context(), nil) })},
 	{"Unlock of another manager's lock", held(func(t *testing.T, r *rig, lock *redlock.Lock) error {
-		return r.manager(redlock.Config{}).Unlock(t.Context(), lock)
+		return r.newManager(redlock.Config{}).Unlock(t.Context(), lock)
 	})},
 	{"Resume without a token", ofResume("")},
 	{"Resume WithToken", ofResume("run-42", redlock.WithToken("run-42"))},

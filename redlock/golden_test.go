@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -98,7 +99,7 @@ func matched(err error) (names []string) {
 func onThree(f func(t *testing.T, r *rig) error) func(t *testing.T) error {
 	return func(t *testing.T) (err error) {
 		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.connected()
+			r.connect()
 			for i, node := range r.nodes {
 				node.SetDelay(0, time.Duration(i+1)*time.Millisecond)
 			}
@@ -113,89 +114,91 @@ func held(f func(t *testing.T, r *rig, lock *redlock.Lock) error, opts ...redloc
 	return onThree(func(t *testing.T, r *rig) error { return f(t, r, r.mustLock(r.Manager, "report", opts...)) })
 }
 
-// take takes "report" and returns the error.
-func (r *rig) take(ctx context.Context, opts ...redlock.LockOption) error {
+// tryLockReport takes "report" and returns the error.
+func tryLockReport(ctx context.Context, r *rig, opts ...redlock.LockOption) error {
 	_, err := r.TryLock(ctx, "report", opts...)
 	return err
 }
 
-// elsewhere has another manager hold "report".
-func (r *rig) elsewhere(opts ...redlock.LockOption) {
+// holdElsewhere has another manager hold "report".
+func holdElsewhere(r *rig, opts ...redlock.LockOption) {
 	r.t.Helper()
-	r.mustLock(r.manager(redlock.Config{}), "report", append(opts, redlock.WithTTL(time.Hour))...)
-	passTime(time.Second) // for the nodes that a majority does not wait for
+	r.mustLock(r.newManager(redlock.Config{}), "report", append(opts, redlock.WithTTL(time.Hour))...)
+	advance(time.Second) // for the nodes that a majority does not wait for
 }
 
-// forceOut takes "report" away from whoever holds it.
-func (r *rig) forceOut() {
+// forceUnlockReport takes "report" away from whoever holds it.
+func forceUnlockReport(r *rig) {
 	r.t.Helper()
-	if err := r.manager(redlock.Config{}).ForceUnlock(r.t.Context(), "report"); err != nil {
+	if err := r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "report"); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-// down ends nodes, and returns when that is known.
-func (r *rig) down(nodes ...int) {
+// killNodes ends nodes, and returns when that is known.
+func killNodes(r *rig, nodes ...int) {
 	for _, i := range nodes {
 		r.nodes[i].Kill()
 	}
-	passTime(time.Second)
+	advance(time.Second)
 }
 
 var callErrors = []told{
 	{"Do whose function returned the error of its ctx, since the lock was lost", onThree(func(t *testing.T, r *rig) error {
 		return r.Do(t.Context(), "report", func(ctx context.Context, _ *redlock.Lock) error {
-			r.forceOut()
+			forceUnlockReport(r)
 			<-ctx.Done()
 			return fmt.Errorf("page 7: %w", ctx.Err())
 		})
 	})},
 	{"somebody else has it", onThree(func(t *testing.T, r *rig) error {
-		r.elsewhere()
-		return r.take(t.Context())
+		holdElsewhere(r)
+		return tryLockReport(t.Context(), r)
 	})},
 	{"somebody else had it until ctx ended", onThree(func(t *testing.T, r *rig) error {
-		r.elsewhere()
-		_, err := r.Lock(within(t, time.Second), "report")
+		holdElsewhere(r)
+		_, err := r.Lock(withTimeout(t, time.Second), "report")
 		return err
 	})},
 	{"this manager had it until ctx ended", held(func(t *testing.T, r *rig, _ *redlock.Lock) error {
-		_, err := r.Lock(within(t, time.Second), "report")
+		_, err := r.Lock(withTimeout(t, time.Second), "report")
 		return err
 	})},
 	{"it is held under the token that was given", onThree(func(t *testing.T, r *rig) error {
-		r.elsewhere(redlock.WithToken("run-42"))
-		return r.take(t.Context(), redlock.WithToken("run-42"))
+		holdElsewhere(r, redlock.WithToken("run-42"))
+		return tryLockReport(t.Context(), r, redlock.WithToken("run-42"))
 	})},
 	{"this manager holds it under the token that was given", held(func(t *testing.T, r *rig, _ *redlock.Lock) error {
-		return r.take(t.Context(), redlock.WithToken("run-42"))
+		return tryLockReport(t.Context(), r, redlock.WithToken("run-42"))
 	}, redlock.WithToken("run-42"))},
 	{"two nodes are silent", onThree(func(t *testing.T, r *rig) error {
 		r.nodes[1].Pause()
 		r.nodes[2].Pause()
-		return r.take(t.Context())
+		return tryLockReport(t.Context(), r)
 	})},
 	{"the replicas did not confirm in time", onThree(func(t *testing.T, r *rig) error {
-		m := r.manager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 1}}})
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 1}}})
 		_, err := m.TryLock(t.Context(), "report")
 		return err
 	})},
-	{"ctx ended before the call", onThree(func(t *testing.T, r *rig) error { return r.take(canceled(t)) })},
+	{"ctx ended before the call", onThree(func(t *testing.T, r *rig) error {
+		return tryLockReport(canceledContext(t), r)
+	})},
 	{"Extend of a lock whose time is over", held(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
-		passTime(time.Minute)
+		advance(time.Minute)
 		return lock.Extend(t.Context(), 0)
 	})},
 	{"Unlock of a lock whose time is over", held(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
-		passTime(time.Minute)
+		advance(time.Minute)
 		return lock.Unlock(t.Context())
 	})},
 	{"one more Extend of it", held(func(t *testing.T, r *rig, lock *redlock.Lock) error {
-		r.forceOut()
+		forceUnlockReport(r)
 		_ = lock.Extend(t.Context(), 0)
 		return lock.Extend(t.Context(), 0)
 	})},
 	{"Unlock of a lock that was dropped", held(func(t *testing.T, r *rig, lock *redlock.Lock) error {
-		r.forceOut()
+		forceUnlockReport(r)
 		return lock.Unlock(t.Context())
 	})},
 	{"Extend of a lock without expiry", held(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
@@ -211,7 +214,7 @@ var callErrors = []told{
 		return r.ForceUnlock(t.Context(), "report")
 	})},
 	{"ForceUnlockAll without a majority", onThree(func(t *testing.T, r *rig) error {
-		r.down(0, 1)
+		killNodes(r, 0, 1)
 		_, err := r.ForceUnlockAll(t.Context(), "rep")
 		return err
 	})},
@@ -225,12 +228,19 @@ var callErrors = []told{
 		if err := r.Close(t.Context()); err != nil {
 			return err
 		}
-		return r.take(t.Context())
+		return tryLockReport(t.Context(), r)
 	})},
 	{"Close with a silent node", held(func(t *testing.T, r *rig, _ *redlock.Lock) error {
 		r.nodes[1].Pause()
-		err := r.Close(within(t, time.Second))
+		err := r.Close(withTimeout(t, time.Second))
 		r.nodes[1].Resume()
 		return err
 	})},
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	return string(text)
 }

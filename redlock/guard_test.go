@@ -2,11 +2,13 @@ package redlock_test
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -14,7 +16,7 @@ func guardOf(guard time.Duration, prefix string) redlock.Config {
 	return redlock.Config{TTL: time.Second, RestartGuard: guard, KeyPrefix: prefix}
 }
 
-func (r *rig) mustLackQuorum(m *redlock.Manager) {
+func requireNoQuorum(r *rig, m *redlock.Manager) {
 	r.t.Helper()
 	if lock, err := m.TryLock(r.t.Context(), "probe"); !errors.Is(err, redlock.ErrNoQuorum) {
 		r.t.Errorf("got %v, %v, want ErrNoQuorum", lock, err)
@@ -26,13 +28,13 @@ func TestGuard_IdleClient(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		cfg := guardOf(10*time.Second, "")
 		for i := range r.nodes {
-			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.client(nodeAddress(i), r.net.DialContext)))
+			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i)})))
 		}
-		m := r.manager(cfg)
-		r.must(m.Admit(t.Context()))
+		m := r.newManager(cfg)
+		require.NoError(t, m.Admit(t.Context()))
 		for _, n := range r.nodes {
 			n.StartEmpty()
-			passTime(cfg.RestartGuard + 3*time.Second)
+			advance(cfg.RestartGuard + 3*time.Second)
 		}
 		r.mustLock(m, "a")
 	})
@@ -42,12 +44,12 @@ func TestGuard_IdleClient(t *testing.T) {
 func TestGuard_Limiter(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		cfg := guardOf(time.Second, "")
-		client := r.client(nodeAddress(0), r.net.DialContext)
+		client := r.newClient(redis.Options{})
 		client.Options().Limiter = new(limiter)
 		cfg.Nodes = []redlock.Node{redlock.Client(client)}
-		r.must(r.manager(cfg).Admit(t.Context()))
-		before := len(r.nodes[0].Commands())
-		passTime(time.Minute)
+		require.NoError(t, r.newManager(cfg).Admit(t.Context()))
+		before := r.commandCount()
+		advance(time.Minute)
 		if sent := r.nodes[0].Commands()[before:]; len(sent) > 0 {
 			t.Errorf("an idle manager sent %d commands", len(sent))
 		}
@@ -57,8 +59,8 @@ func TestGuard_Limiter(t *testing.T) {
 // Until Admit completes the raising of a guard, no key outlasts the old one.
 func TestGuard_Raise(t *testing.T) {
 	bubble(t, 3, guardOf(time.Second, ""), func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
-		raised := r.manager(guardOf(10*time.Second, ""))
+		require.NoError(t, r.Admit(t.Context()))
+		raised := r.newManager(guardOf(10*time.Second, ""))
 		lock := r.mustLock(raised, "a")
 		_, err := raised.TryLock(t.Context(), "b", redlock.WithTTL(10*time.Second))
 		for _, err := range []error{err, lock.Extend(t.Context(), 10*time.Second), lock.ExtendBy(t.Context(), time.Second)} {
@@ -66,55 +68,55 @@ func TestGuard_Raise(t *testing.T) {
 				t.Errorf("got %v, want ErrNoQuorum and an unchanged TTL", err)
 			}
 		}
-		r.must(raised.Admit(t.Context()))
-		r.must(lock.Extend(t.Context(), 10*time.Second))
+		require.NoError(t, raised.Admit(t.Context()))
+		require.NoError(t, lock.Extend(t.Context(), 10*time.Second))
 	})
 }
 
 // Repair sets no key on a quarantined node.
 func TestGuard_Repair(t *testing.T) {
 	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		r.nodes[0].FlushAll()
-		passTime(9 * time.Second)
-		r.mustHave("a", 2)
-		passTime(4 * time.Second)
-		r.mustHave("a", 3)
+		advance(9 * time.Second)
+		r.requireKeys("a", 2)
+		advance(4 * time.Second)
+		r.requireKeys("a", 3)
 	})
 }
 
 // A service waits for its own guard, and keeps its own longest TTL.
 func TestGuard_OtherService(t *testing.T) {
-	inEach(t, 3, guardOf(10*time.Second, "long:"), map[string]bool{"by time": false, "by Admit": true},
+	forEachCase(t, 3, guardOf(10*time.Second, "long:"), map[string]bool{"by time": false, "by Admit": true},
 		func(t *testing.T, r *rig, admit bool) {
-			short := r.manager(guardOf(time.Second, "short:"))
-			r.mustLackQuorum(short)
+			short := r.newManager(guardOf(time.Second, "short:"))
+			requireNoQuorum(r, short)
 			if admit {
-				r.must(short.Admit(t.Context()))
+				require.NoError(t, short.Admit(t.Context()))
 			}
-			passTime(9 * time.Second)
+			advance(9 * time.Second)
 			r.mustLock(short, "a")
-			r.mustLackQuorum(r.Manager)
-			passTime(2 * time.Second)
+			requireNoQuorum(r, r.Manager)
+			advance(2 * time.Second)
 			r.mustLock(r.Manager, "a", redlock.WithTTL(10*time.Second))
 		})
 }
 
 // Admit does not admit a node that restarts after the call began.
 func TestAdmit_LaterRestart(t *testing.T) {
-	inEach(t, 3, guardOf(time.Minute, ""), map[string]func(*fakeredis.Node){
+	forEachCase(t, 3, guardOf(time.Minute, ""), map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "cut off": func(n *fakeredis.Node) { n.Blackhole(true) },
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		fault(r.nodes[0])
 		admitted := make(chan error)
 		go func() { admitted <- r.Admit(t.Context()) }()
-		passTime(300 * time.Millisecond)
+		advance(300 * time.Millisecond)
 		r.nodes[0].Blackhole(false)
 		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
 		<-admitted
-		passTime(5 * time.Second)
-		r.mustLackQuorum(r.Manager)
+		advance(5 * time.Second)
+		requireNoQuorum(r, r.Manager)
 	})
 }
 
@@ -123,35 +125,33 @@ func TestGuard_ShortLivedManagers(t *testing.T) {
 	cfg := guardOf(10*time.Second, "")
 	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
 		for range 4 {
-			m := r.manager(cfg)
-			r.mustLackQuorum(m)
-			r.must(m.Close(t.Context()))
-			passTime(3 * time.Second)
+			m := r.newManager(cfg)
+			requireNoQuorum(r, m)
+			require.NoError(t, m.Close(t.Context()))
+			advance(3 * time.Second)
 		}
-		r.mustLock(r.manager(cfg), "a")
+		r.mustLock(r.newManager(cfg), "a")
 	})
 }
 
 // A late grant with a higher fencing token does not change the lock's token.
 func TestFence_LateGrant(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
+	forEachCase(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
 		func(t *testing.T, r *rig, lost bool) {
-			for counter := range 1024 {
-				r.nodes[2].Do("HSET", "redlock:{fence}", fmt.Sprint(counter), fmt.Sprint(time.Now().Add(time.Hour).UnixMicro()))
-			}
-			r.connected()
+			advanceFences(r.nodes[2], time.Hour)
+			r.connect()
 			r.nodes[2].SetDelay(10*time.Millisecond, 0)
 			r.nodes[2].DropReplies(lost)
 			lock := r.mustLock(r.Manager, "a", redlock.WithFence())
-			r.must(lock.Detach())
-			passTime(time.Second)
+			require.NoError(t, lock.Detach())
+			advance(time.Second)
 			r.nodes[2].DropReplies(false)
 			if !lost {
 				r.nodes[0].Kill()
 			}
-			other := r.manager(redlock.Config{})
+			other := r.newManager(redlock.Config{})
 			state, err := other.Inspect(t.Context(), "a")
-			r.must(err)
+			require.NoError(t, err)
 			resumed, err := other.Resume(t.Context(), "a", lock.Token())
 			if err != nil {
 				t.Fatal(err)
@@ -170,11 +170,11 @@ func guardAndTTL(d time.Duration, prefix string) redlock.Config {
 func TestGuard_AdmitOtherPrefix(t *testing.T) {
 	cfg := guardAndTTL(time.Minute, "x:")
 	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		l := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
-		r.must(r.manager(guardAndTTL(time.Minute, "new:")).Admit(t.Context()))
-		r.mustExclude(l, r.manager(cfg))
+		require.NoError(t, r.newManager(guardAndTTL(time.Minute, "new:")).Admit(t.Context()))
+		r.requireExclusion(l, r.newManager(cfg))
 	})
 }
 
@@ -182,36 +182,36 @@ func TestGuard_AdmitOtherPrefix(t *testing.T) {
 func TestGuard_RaiseByRestart(t *testing.T) {
 	short := guardAndTTL(time.Second, "")
 	bubble(t, 3, short, func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
-		r.must(r.Close(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
+		require.NoError(t, r.Close(t.Context()))
 		each(r.nodes, (*fakeredis.Node).Start)
-		long := r.manager(guardAndTTL(10*time.Second, ""))
+		long := r.newManager(guardAndTTL(10*time.Second, ""))
 		_ = long.Ping(t.Context())
-		passTime(12 * time.Second)
-		cron := r.manager(short)
+		advance(12 * time.Second)
+		cron := r.newManager(short)
 		r.mustLock(cron, "b")
 		l, err := long.TryLock(t.Context(), "a")
 		if err != nil {
 			return
 		}
 		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
-		passTime(3 * time.Second)
-		r.mustExclude(l, cron)
+		advance(3 * time.Second)
+		r.requireExclusion(l, cron)
 	})
 }
 
 // Admit does not admit nodes that restart during the call.
 func TestGuard_AdmitStalledMajority(t *testing.T) {
 	bubble(t, 3, guardAndTTL(time.Minute, ""), func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		l := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], func(n *fakeredis.Node) { n.Stall(true) })
-		m := r.manager(guardAndTTL(time.Minute, ""))
+		m := r.newManager(guardAndTTL(time.Minute, ""))
 		go m.Admit(t.Context())
-		passTime(800 * time.Millisecond)
+		advance(800 * time.Millisecond)
 		each(r.nodes[:2], func(n *fakeredis.Node) { n.StartEmpty(); n.Stall(false) })
-		passTime(5 * time.Second)
-		r.mustExclude(l, m)
+		advance(5 * time.Second)
+		r.requireExclusion(l, m)
 	})
 }
 
@@ -219,11 +219,11 @@ func TestGuard_AdmitStalledMajority(t *testing.T) {
 func TestGuard_AdmitFarNode(t *testing.T) {
 	bubble(t, 3, guardAndTTL(time.Hour, ""), func(t *testing.T, r *rig) {
 		r.nodes[2].SetDelay(70*time.Millisecond, 70*time.Millisecond)
-		r.must(r.Admit(t.Context()))
-		passTime(10 * time.Second)
+		require.NoError(t, r.Admit(t.Context()))
+		advance(10 * time.Second)
 		r.mustLock(r.Manager, "a")
-		passTime(time.Second)
-		r.mustHave("a", 3)
+		advance(time.Second)
+		r.requireKeys("a", 3)
 	})
 }
 
@@ -231,10 +231,10 @@ func TestGuard_AdmitFarNode(t *testing.T) {
 func TestAdmit_ClientHangs(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		cfg := guardOf(time.Minute, "")
-		cfg.Nodes = []redlock.Node{redlock.Client(r.client(nodeAddress(0), r.net.DialContext))}
+		cfg.Nodes = []redlock.Node{redlock.Client(r.newClient(redis.Options{}))}
 		r.nodes[0].Pause()
 		start := time.Now()
-		if err := r.manager(cfg).Admit(within(t, time.Second)); err == nil || time.Since(start) > time.Second {
+		if err := r.newManager(cfg).Admit(withTimeout(t, time.Second)); err == nil || time.Since(start) > time.Second {
 			t.Errorf("got %v after %v", err, time.Since(start))
 		}
 	})

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// passedOn is a lock whose token another manager goes on with, renewed.
-func (r *rig) passedOn(lock *redlock.Lock) (successor *redlock.Lock) {
+// resumeElsewhere is a lock whose token another manager goes on with, renewed.
+func resumeElsewhere(r *rig, lock *redlock.Lock) (successor *redlock.Lock) {
 	r.t.Helper()
-	m := r.manager(redlock.Config{TTL: 2 * time.Second})
+	m := r.newManager(redlock.Config{TTL: 2 * time.Second})
 	successor, err := m.Resume(r.t.Context(), "a", lock.Token(), redlock.WithAutoRenew())
 	if err != nil {
 		r.t.Fatal(err)
@@ -22,13 +23,13 @@ func (r *rig) passedOn(lock *redlock.Lock) (successor *redlock.Lock) {
 	return successor
 }
 
-func (r *rig) mustStayWith(holder *redlock.Lock) {
+func requireStaysHeld(r *rig, holder *redlock.Lock) {
 	r.t.Helper()
-	passTime(10 * time.Second)
+	advance(10 * time.Second)
 	if err := holder.Err(); err != nil {
 		r.t.Errorf("the new holder got %v", err)
 	}
-	r.mustHave("a", len(r.nodes))
+	r.requireKeys("a", len(r.nodes))
 }
 
 func TestALockWhoseTimeIsOverIsNeverReleasedByItsOldHolder(t *testing.T) {
@@ -38,14 +39,14 @@ func TestALockWhoseTimeIsOverIsNeverReleasedByItsOldHolder(t *testing.T) {
 		"by Close":     func(r *rig, old *redlock.Lock) error { return errors.Join(r.Close(r.t.Context()), old.Err()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
-				successor := r.passedOn(old)
-				passTime(3 * time.Second)
+				successor := resumeElsewhere(r, old)
+				advance(3 * time.Second)
 				if err := release(r, old); !errors.Is(err, redlock.ErrExpired) {
 					t.Errorf("got %v", err)
 				}
-				r.mustStayWith(successor)
+				requireStaysHeld(r, successor)
 			})
 		})
 	}
@@ -57,21 +58,21 @@ func TestDetachEndsALockHereAndLeavesItToWhoeverGoesOnWithItsToken(t *testing.T)
 		"a given token": {redlock.WithToken("mine")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				lock := r.mustLock(r.Manager, "a", opts...)
-				r.must(lock.Detach())
+				require.NoError(t, lock.Detach())
 				if !errors.Is(lock.Err(), redlock.ErrReleased) || lock.Valid() || len(r.Held()) > 0 {
 					t.Errorf("it goes on here: %v", lock.Err())
 				}
-				successor, err := r.manager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
+				successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
 				if err != nil {
 					t.Fatal(err)
 				}
-				r.must(r.Close(t.Context()))
-				passTime(time.Second)
-				r.mustHave("a", 3)
+				require.NoError(t, r.Close(t.Context()))
+				advance(time.Second)
+				r.requireKeys("a", 3)
 				r.mustUnlock(successor)
-				r.mustHave("a", 0)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -89,19 +90,19 @@ func TestAGivenTokenCanBeUsedAgainAtOnceWhateverItsFirstUseHasLeftInDoubt(t *tes
 	} {
 		for _, away := range []time.Duration{0, 5 * time.Second} { // its connection lives, or not
 			t.Run(fmt.Sprintf("%s, for %v", name, away), func(t *testing.T) {
-				onBoth(t, 3, func(t *testing.T, r *rig) {
-					r.connected()
+				onBothTransports(t, 3, func(t *testing.T, r *rig) {
+					r.connect()
 					fault[0](r.nodes[2])
 					first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
 					fault[1](r.nodes[2])
 					r.mustUnlock(first)
 					second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithAutoRenew())
-					passTime(away)
+					advance(away)
 					r.nodes[2].FailWith("del", "")
-					r.heal(2)
-					r.mustStayWith(second)
+					r.clearFaults(2)
+					requireStaysHeld(r, second)
 					r.mustUnlock(second)
-					r.mustHave("a", 0)
+					r.requireKeys("a", 0)
 				})
 			})
 		}
@@ -111,7 +112,7 @@ func TestAGivenTokenCanBeUsedAgainAtOnceWhateverItsFirstUseHasLeftInDoubt(t *tes
 func TestAServerThatGoesOnAndFindsUsOnANewConnectionKeepsNoKeyAndDeletesNoLock(t *testing.T) {
 	for _, deny := range []bool{false, true} {
 		t.Run(fmt.Sprintf("CLIENT KILL denied %v", deny), func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				if deny {
 					each(r.nodes, func(node *fakeredis.Node) { node.Deny("client|kill") })
 				}
@@ -123,12 +124,12 @@ func TestAServerThatGoesOnAndFindsUsOnANewConnectionKeepsNoKeyAndDeletesNoLock(t
 				if _, err := r.TryLock(t.Context(), "b", redlock.WithTTL(time.Minute)); !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("got %v", err)
 				}
-				passTime(5 * time.Second) // the connections have been given up
+				advance(5 * time.Second) // the connections have been given up
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
-				passTime(time.Second)
+				advance(time.Second)
 				second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithAutoRenew())
-				r.mustStayWith(second)
-				r.mustHave("b", 0)
+				requireStaysHeld(r, second)
+				r.requireKeys("b", 0)
 			})
 		})
 	}
@@ -138,7 +139,7 @@ func TestCloseLeavesALockThatIsDetachedAtTheSameMoment(t *testing.T) {
 	t.Parallel()
 	for range 5 {
 		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.connected()
+			r.connect()
 			var locks []*redlock.Lock
 			for i := range 100 {
 				locks = append(locks, r.mustLock(r.Manager, fmt.Sprint("a", i)))
@@ -153,11 +154,11 @@ func TestCloseLeavesALockThatIsDetachedAtTheSameMoment(t *testing.T) {
 					}
 				}
 			}()
-			r.must(r.Close(t.Context()))
+			require.NoError(t, r.Close(t.Context()))
 			<-done
 			synctest.Wait()
 			for _, l := range detached {
-				r.mustHave(l.Resource(), 3)
+				r.requireKeys(l.Resource(), 3)
 			}
 		})
 		if t.Failed() {
@@ -170,14 +171,14 @@ func TestCloseReleasesNoLockWhoseTimeIsOverAlsoWhereItsTimerIsLate(t *testing.T)
 	for range 5 {
 		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 			old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
-			successor := r.passedOn(old)
-			passFor(time.Until(old.Until())) // its timer is due at this moment, too
-			r.must(r.Close(t.Context()))
+			successor := resumeElsewhere(r, old)
+			sleep(time.Until(old.Until())) // its timer is due at this moment, too
+			require.NoError(t, r.Close(t.Context()))
 			if err := old.Err(); !errors.Is(err, redlock.ErrExpired) {
 				t.Errorf("got %v", err)
 			}
-			r.mustHave("a", 3)
-			r.must(successor.Err())
+			r.requireKeys("a", 3)
+			require.NoError(t, successor.Err())
 		})
 		if t.Failed() {
 			return
@@ -187,18 +188,18 @@ func TestCloseReleasesNoLockWhoseTimeIsOverAlsoWhereItsTimerIsLate(t *testing.T)
 
 func TestADetachedLockIsReleasedNowhereAlsoWhereAnAcquireWasInDoubt(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[2].Pause()
 		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"))
 		r.mustUnlock(first)
 		second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"))
-		passTime(3 * time.Second)
-		r.must(second.Detach())
+		advance(3 * time.Second)
+		require.NoError(t, second.Detach())
 		r.nodes[2].Resume()
 		r.nodes[2].Set("a", "mine", time.Minute) // as its successor heals it
-		passTime(soon)
-		r.mustHave("a", 3)
-		passTime(time.Minute) // else Close reports the key, which may be that of the first lock
+		advance(cleanupTime)
+		r.requireKeys("a", 3)
+		advance(time.Minute) // else Close reports the key, which may be that of the first lock
 	})
 }
 
@@ -212,24 +213,24 @@ func TestAKeyWithoutExpiryThatAnEarlierUseOfATokenHasLeftIsReleasedHoweverLateTh
 		refuse("LOADING Redis is loading the dataset in memory")
 		r.mustUnlock(first)
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)))
-		passTime(10 * time.Second)
+		advance(10 * time.Second)
 		refuse("")
-		passTime(soon)
-		r.mustHave("a", 0)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
 	})
 }
 
 // A lock without expiry that is detached at once has no expiry on a slower node either.
 func TestDetach_NoExpirySlowNode(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		r.connected()
-		r.nodes[2].SetDelay(trip/2, trip/2)
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[2].SetDelay(rtt/2, rtt/2)
 		lock, err := r.TryLock(t.Context(), "a", redlock.WithNoExpiry())
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.must(lock.Detach())
-		passTime(time.Minute)
-		r.mustHave("a", 3)
+		require.NoError(t, lock.Detach())
+		advance(time.Minute)
+		r.requireKeys("a", 3)
 	})
 }

@@ -16,25 +16,26 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func TestExtendKeepsTheLockForItsTTLFromNow(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		passTime(6 * time.Second)
-		r.must(lock.Extend(t.Context(), 0))
+		advance(6 * time.Second)
+		require.NoError(t, lock.Extend(t.Context(), 0))
 		if got, want := lock.Remaining(), 10*time.Second-102*time.Millisecond; got != want {
 			t.Errorf("%v is left, want %v", got, want)
 		}
-		r.must(lock.Extend(t.Context(), time.Minute))
+		require.NoError(t, lock.Extend(t.Context(), time.Minute))
 		synctest.Wait()
 		each(r.nodes, func(node *fakeredis.Node) {
 			if left := node.PTTL("a"); left != time.Minute || lock.TTL() != 10*time.Second {
 				t.Errorf("a node keeps it for %v, and its TTL is %v", left, lock.TTL())
 			}
 		})
-		passTime(lock.Remaining())
+		advance(lock.Remaining())
 		if err := lock.Err(); !errors.Is(err, redlock.ErrExpired) {
 			t.Errorf("got %v", err)
 		}
@@ -54,11 +55,11 @@ func TestExtendNeverShortensAlsoWhereItIsDeliveredLate(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		r.nodes[0].OnCommand(nil)
-		successor, err := r.manager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
+		successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.must(successor.Extend(t.Context(), time.Minute))
+		require.NoError(t, successor.Extend(t.Context(), time.Minute))
 		close(late)
 		synctest.Wait()
 		if left := r.nodes[0].PTTL("a"); left < 59*time.Second {
@@ -71,7 +72,7 @@ func TestExtendOfALockThatIsOverIsRefusedWithoutAskingAnybody(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		expired, released := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
 		r.mustUnlock(released)
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		each(r.nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
 		_, asked := expired.IsHeld(t.Context())
@@ -89,7 +90,7 @@ func TestExtendOfALockThatIsOverIsRefusedWithoutAskingAnybody(t *testing.T) {
 func TestAnExtendThatIsAnsweredAfterTheEndRevivesNothing(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: time.Second, NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		passTime(900 * time.Millisecond)
+		advance(900 * time.Millisecond)
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
 		end := lock.Until()
 		err := lock.Extend(t.Context(), time.Minute)
@@ -99,7 +100,7 @@ func TestAnExtendThatIsAnsweredAfterTheEndRevivesNothing(t *testing.T) {
 		if late := time.Since(end); late > 0 {
 			t.Errorf("it returned %v after the end", late)
 		}
-		passTime(time.Second)
+		advance(time.Second)
 		if lock.Valid() {
 			t.Error("the lock lives again")
 		}
@@ -125,7 +126,7 @@ func TestAnExtendWithoutAQuorumChangesNothing(t *testing.T) {
 }
 
 func TestAMajorityThatSaysNotOursEndsTheLockAndGetsNoKeyBack(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(*redlock.Lock, context.Context) error{
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*redlock.Lock, context.Context) error{
 		"Extend": func(l *redlock.Lock, ctx context.Context) error { return l.Extend(ctx, 0) },
 		"IsHeld": func(l *redlock.Lock, ctx context.Context) error { _, err := l.IsHeld(ctx); return err },
 	}, func(t *testing.T, r *rig, ask func(*redlock.Lock, context.Context) error) {
@@ -153,9 +154,9 @@ func TestAMajorityThatSaysNotOursEndsTheLockAndGetsNoKeyBack(t *testing.T) {
 func TestExtendByAddsToWhatIsLeft(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second, Margin: time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		passTime(3 * time.Second)
+		advance(3 * time.Second)
 		left := lock.Remaining()
-		r.must(lock.ExtendBy(t.Context(), 4*time.Second))
+		require.NoError(t, lock.ExtendBy(t.Context(), 4*time.Second))
 		got, want := lock.Remaining(), left+4*time.Second
 		if got < want || got > want+2*time.Millisecond {
 			t.Errorf("%v is left, want %v", got, want)
@@ -169,13 +170,13 @@ func TestExtendByAddsToWhatIsLeft(t *testing.T) {
 }
 
 func TestMaxHoldCapsALockHoweverItIsExtended(t *testing.T) {
-	inEach(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string][]redlock.LockOption{
+	forEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string][]redlock.LockOption{
 		"by its holder": nil, "by renewal": {redlock.WithAutoRenew()},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		start := time.Now()
 		lock := r.mustLock(r.Manager, "a", append(opts, redlock.WithMaxHold(15*time.Second))...)
 		for range 3 {
-			passTime(4 * time.Second)
+			advance(4 * time.Second)
 			if err := lock.Extend(t.Context(), 0); opts == nil && err != nil {
 				t.Fatal(err)
 			}
@@ -195,7 +196,9 @@ func TestExtendsOfOneLockRunOneAfterTheOther(t *testing.T) {
 		var all sync.WaitGroup
 		for i := range 5 {
 			all.Go(func() {
-				r.must(lock.Extend(t.Context(), time.Duration(20-i)*time.Second))
+				if err := lock.Extend(t.Context(), time.Duration(20-i)*time.Second); err != nil {
+					t.Errorf("Extend = %v, want nil", err)
+				}
 			})
 		}
 		all.Wait()
@@ -209,10 +212,10 @@ func TestAScriptFlushIsRecoveredUnseen(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes, (*fakeredis.Node).ScriptFlush)
-		r.must(lock.Extend(t.Context(), 0))
+		require.NoError(t, lock.Extend(t.Context(), 0))
 		each(r.nodes, (*fakeredis.Node).ScriptFlush)
 		r.mustUnlock(lock)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -226,21 +229,21 @@ func TestScripts_FlushDuringLoad(t *testing.T) {
 			}
 			return a
 		})
-		r.connected()
+		r.connect()
 		node.OnCommand(nil)
 		node.Deny("eval")
-		r.mustUnlock(r.mustLock(r.manager(redlock.Config{}), "a"))
+		r.mustUnlock(r.mustLock(r.newManager(redlock.Config{}), "a"))
 	})
 }
 
 func TestARenewalThatFailsIsRepeatedUntilTheLockEnds(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		passTime(10 * time.Second)
+		advance(10 * time.Second)
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
-		passTime(lock.Remaining() - 200*time.Millisecond)
+		advance(lock.Remaining() - 200*time.Millisecond)
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "") })
-		passTime(200 * time.Millisecond)
+		advance(200 * time.Millisecond)
 		if err := lock.Err(); err != nil {
 			t.Fatalf("no renewal came in time: %v", err)
 		}
@@ -264,12 +267,12 @@ func TestARenewedLockSurvivesAMajorityThatIsAwayForAThirdOfItsTTL(t *testing.T) 
 			for phase := range time.Duration(5) { // of the outage, in the time between two renewals
 				bubble(t, 3, redlock.Config{TTL: ttl}, func(t *testing.T, r *rig) {
 					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-					passTime(2*ttl + phase*ttl/15)
+					advance(2*ttl + phase*ttl/15)
 					each(r.nodes[1:], fault)
-					passTime(ttl / 3)
-					r.heal(1)
-					r.heal(2)
-					passTime(2 * ttl)
+					advance(ttl / 3)
+					r.clearFaults(1)
+					r.clearFaults(2)
+					advance(2 * ttl)
 					if err := lock.Err(); err != nil {
 						t.Errorf("phase %d: %v", phase, err)
 					}
@@ -288,15 +291,15 @@ func TestANodeThatRestartsEmptyHasTheKeyAgainAfterTheNextRenewal(t *testing.T) {
 				lock := r.mustLock(r.Manager, "a", opt)
 				for i, node := range r.nodes { // one after the other, all of them
 					node.Kill()
-					passTime(5 * time.Second)
+					advance(5 * time.Second)
 					node.StartEmpty()
-					passTime(3 * time.Second)
+					advance(3 * time.Second)
 					if left := node.PTTL("a"); node.Get("a") != lock.Token() || (left == -1) != (name == "no expiry") {
 						t.Errorf("node %d has %q for %v", i, node.Get("a"), left)
 					}
 				}
 				each(r.nodes[:3], (*fakeredis.Node).FlushAll)
-				passTime(2 * time.Second)
+				advance(2 * time.Second)
 				if !errors.Is(lock.Err(), redlock.ErrLost) {
 					t.Errorf("a majority has lost it, and it got %v", lock.Err())
 				}
@@ -313,27 +316,27 @@ func TestALockThatIsOftenAskedForIsHealedAllTheSame(t *testing.T) {
 			if held, err := lock.IsHeld(t.Context()); !held {
 				t.Fatal(err)
 			}
-			passTime(time.Second)
+			advance(time.Second)
 		}
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 	})
 }
 
 func TestANodeThatRefusesAReleaseOfARenewedLockHasItsKeyAgainAfterwards(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		away := r.nodes[2]
 		away.OnCommand(when("SET", fakeredis.Action{Drop: true}))
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		away.Kill()
 		away.OnCommand(nil)
-		passTime(2 * lock.TTL())
+		advance(2 * lock.TTL())
 		away.FailWith("evalsha", "LOADING Redis is loading the dataset in memory")
 		away.StartEmpty()
-		passTime(soon)
+		advance(cleanupTime)
 		away.FailWith("evalsha", "")
-		passTime(lock.TTL())
-		r.mustHave("a", 3)
+		advance(lock.TTL())
+		r.requireKeys("a", 3)
 	})
 }
 
@@ -342,9 +345,9 @@ func TestAHealNeverTakesAKeyFromSomebodyElse(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[2].FlushAll()
 		r.nodes[2].Set("a", "theirs", time.Minute)
-		r.must(lock.Extend(t.Context(), time.Minute))
+		require.NoError(t, lock.Extend(t.Context(), time.Minute))
 		synctest.Wait()
-		r.must(lock.Unlock(t.Context()))
+		require.NoError(t, lock.Unlock(t.Context()))
 		synctest.Wait()
 		if got := r.nodes[2].Get("a"); got != "theirs" {
 			t.Errorf("the node has %q", got)
@@ -356,15 +359,15 @@ func TestAHealNeverTakesAKeyFromSomebodyElse(t *testing.T) {
 // nodes lose the key, one long after the other.
 func TestAHealLastsAsLongAsTheLock(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
-		other := r.manager(redlock.Config{})
+		other := r.newManager(redlock.Config{})
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		r.must(lock.ExtendBy(t.Context(), time.Hour))
+		require.NoError(t, lock.ExtendBy(t.Context(), time.Hour))
 		r.nodes[2].FlushAll()
-		passTime(time.Minute + time.Second) // it is confirmed once a minute
+		advance(time.Minute + time.Second) // it is confirmed once a minute
 		if left, want := r.nodes[2].PTTL("a"), lock.Remaining(); left < want || left > want+time.Minute {
 			t.Errorf("the node keeps it for %v, and it is trusted for %v", left, want)
 		}
-		passTime(20 * time.Second)
+		advance(20 * time.Second)
 		r.nodes[1].FlushAll()
 		if theirs, err := other.TryLock(t.Context(), "a"); err == nil {
 			t.Errorf("two holders: ours is valid: %v, theirs: %v", lock.Valid(), theirs.Valid())
@@ -384,7 +387,7 @@ func TestALockWhoseKeyAnotherOneHasTakenIsOverBeforeThatIsReturned(t *testing.T)
 		if held := r.Held(); len(held) != 1 || held[0] != newer {
 			t.Errorf("%d are held", len(held))
 		}
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 	})
 }
 
@@ -399,11 +402,11 @@ func TestManyRenewedLocksTakeOneGoroutineAndAreSpread(t *testing.T) {
 		if more := runtime.NumGoroutine() - before; more > 0 {
 			t.Errorf("there are %d goroutines more", more)
 		}
-		passTime(15 * time.Second)
+		advance(15 * time.Second)
 		for range 10 {
-			begun := r.load()
-			passTime(time.Second)
-			if n := r.load() - begun; n > 3*locks/10 {
+			begun := r.commandCount()
+			advance(time.Second)
+			if n := r.commandCount() - begun; n > 3*locks/10 {
 				t.Errorf("%d renewals in one second, the mean is %d", n, locks/10)
 			}
 		}
@@ -420,7 +423,7 @@ func TestTheFirstHolderKnowsOfItsLossBeforeASecondOneHolds(t *testing.T) {
 	const ms = time.Millisecond
 	cfg := redlock.Config{TTL: 300 * ms, RetryDelayMin: 4 * ms, RetryDelayMax: 8 * ms}
 	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
-		first := r.manager(cfg)
+		first := r.newManager(cfg)
 		type blockade struct {
 			token string
 			ends  chan struct{}
@@ -437,10 +440,10 @@ func TestTheFirstHolderKnowsOfItsLossBeforeASecondOneHolds(t *testing.T) {
 		}
 		for range *rounds {
 			held := r.mustLock(first, "a", redlock.WithAutoRenew())
-			passTime(rand.N(300 * time.Millisecond))
+			advance(rand.N(300 * time.Millisecond))
 			block := &blockade{held.Token(), make(chan struct{})}
 			blocked.Store(block)
-			next := <-r.waitFor(r.Manager, "a")
+			next := <-r.lockAsync(r.Manager, "a")
 			select {
 			case <-held.Done():
 			default:
@@ -451,21 +454,21 @@ func TestTheFirstHolderKnowsOfItsLossBeforeASecondOneHolds(t *testing.T) {
 			}
 			blocked.Store(nil)
 			close(block.ends)
-			r.must(next.Unlock(t.Context()))
+			require.NoError(t, next.Unlock(t.Context()))
 		}
 	})
 }
 
 func TestALockWithoutExpiryIsPersistedByAMajority(t *testing.T) {
 	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[3].Set("a", "thief", time.Second)
 		r.nodes[4].SetDelay(50*time.Millisecond, 0)
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		if lock.TTL() != 0 || !lock.Until().IsZero() || lock.Remaining() != math.MaxInt64 {
 			t.Errorf("TTL %v, Until %v, Remaining %v", lock.TTL(), lock.Until(), lock.Remaining())
 		}
-		passTime(2 * time.Minute)
+		advance(2 * time.Minute)
 		for i, node := range r.nodes {
 			if ttl := node.PTTL("a"); ttl != -1 {
 				t.Errorf("node %d keeps it for %v", i, ttl)
@@ -475,8 +478,8 @@ func TestALockWithoutExpiryIsPersistedByAMajority(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		r.mustUnlock(lock)
-		passTime(time.Second)
-		r.mustHave("a", 0)
+		advance(time.Second)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -486,38 +489,38 @@ func TestALockWithoutExpiryThatNoMajorityMayPersistIsGivenBack(t *testing.T) {
 		if _, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry()); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}
-		passTime(soon)
-		r.mustHave("a", 0)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestAKeyWithoutExpiryIsReleasedHoweverLongItsNodeIsAway(t *testing.T) {
-	inEach(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
+	forEachCase(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
 		"a token of its own": {redlock.WithNoExpiry()}, "a given token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		lock := r.mustLock(r.Manager, "a", opts...)
-		passTime(time.Second) // every node keeps it without expiry when it was confirmed
+		advance(time.Second) // every node keeps it without expiry when it was confirmed
 		r.nodes[0].Kill()
-		passTime(time.Second) // the release cannot even be sent
+		advance(time.Second) // the release cannot even be sent
 		r.mustUnlock(lock)
-		passTime(5 * time.Minute)
-		r.mustHave("a", 1)
+		advance(5 * time.Minute)
+		r.requireKeys("a", 1)
 		r.nodes[0].Start()
-		passTime(soon)
-		r.mustHave("a", 0)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestALockWithoutExpiryIsKeptThroughUsersClients(t *testing.T) {
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
-		passTime(time.Minute)
+		advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
 			if left := node.PTTL("a"); left != -1 || !lock.Valid() {
 				t.Errorf("a node keeps it for %v, and it got %v", left, lock.Err())
 			}
 		})
 		r.mustUnlock(lock)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -69,8 +70,8 @@ func (o *heard) want(t *testing.T, events ...string) {
 func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
 	var o heard
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
-		r.slowDown()
+		r.connect()
+		r.setRoundTrip(rtt)
 		o.want(t, "up 10.0.0.1:6379")
 		type key struct{}
 		ctx := context.WithValue(t.Context(), key{}, "of the call")
@@ -80,7 +81,7 @@ func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
 		}
 		o.want(t, "acquired a")
 		e := o.locks["acquired"]
-		if e.Context.Value(key{}) == nil || e.Carry != "mine" || e.Duration != trip || e.Held != 0 || e.Err != nil {
+		if e.Context.Value(key{}) == nil || e.Carry != "mine" || e.Duration != rtt || e.Held != 0 || e.Err != nil {
 			t.Errorf("told was %+v", e)
 		}
 		_, err = r.TryLock(ctx, "a")
@@ -88,14 +89,14 @@ func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
 		if e := o.locks["refused"]; !errors.Is(e.Err, redlock.ErrTaken) || e.Err != err {
 			t.Errorf("told was %+v", e)
 		}
-		passTime(time.Second)
+		advance(time.Second)
 		_ = lock.Extend(ctx, 0)
 		_ = lock.ExtendBy(ctx, time.Second)
 		o.want(t, "extended a", "extended a")
 		_ = lock.Unlock(ctx)
 		_ = lock.Unlock(ctx)
 		o.want(t, "released a")
-		if e := o.locks["released"]; e.Duration != trip || e.Held < time.Second || e.Carry != "mine" || e.Err != nil {
+		if e := o.locks["released"]; e.Duration != rtt || e.Held < time.Second || e.Carry != "mine" || e.Err != nil {
 			t.Errorf("told was %+v", e)
 		}
 		_ = r.Do(ctx, "b", func(context.Context, *redlock.Lock) error { o.want(t, "acquired b"); return nil })
@@ -112,15 +113,15 @@ func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
 	var o heard
 	bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		passTime(time.Minute)
+		advance(time.Minute)
 		if e := o.locks["renewed"]; e.Held < 58*time.Second || e.Err != nil {
 			t.Errorf("told was %+v", e)
 		}
 		r.nodes[0].KillClients() // it is connected again at once
-		passTime(time.Second)
+		advance(time.Second)
 		o.since()
 		r.nodes[0].Kill()
-		passTime(time.Minute)
+		advance(time.Minute)
 		events := o.since()
 		err := o.locks["renewed"].Err
 		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `redlock: renew "a": `) {
@@ -132,7 +133,7 @@ func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
 			t.Errorf("told were %q, and %+v", events, e)
 		}
 		r.nodes[0].Start()
-		passTime(2 * time.Second)
+		advance(2 * time.Second)
 		o.want(t, "up 10.0.0.1:6379")
 		if e := o.nodes["up"]; e.Duration < 58*time.Second || e.Err != nil {
 			t.Errorf("told was %+v", e)
@@ -148,12 +149,12 @@ func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
 		stolen := r.mustLock(r.Manager, "stolen")
 		r.mustLock(r.Manager, "taken again")
 		r.mustLock(r.Manager, "closed")
-		r.must(r.mustLock(r.Manager, "detached").Detach())
+		require.NoError(t, r.mustLock(r.Manager, "detached").Detach())
 		undecided := r.mustLock(r.Manager, "undecided")
 		each(r.nodes, func(node *fakeredis.Node) { node.Do("DEL", "stolen", "taken again") })
 		r.mustLock(r.Manager, "taken again")
 		_ = stolen.Extend(t.Context(), 0)
-		passTime(2 * time.Second)
+		advance(2 * time.Second)
 		var calls sync.WaitGroup
 		for range 10 {
 			calls.Go(func() { _ = unlocked.Unlock(t.Context()) })
@@ -164,7 +165,7 @@ func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(false) })
-		passTime(time.Second)
+		advance(time.Second)
 		_ = undecided.Unlock(t.Context())
 		_ = r.Close(t.Context())
 		acquired, ended := make(map[string]int), make(map[string]int)
@@ -222,15 +223,15 @@ func TestAHookThatBlocksHoldsUpNeitherOtherCallsNorRenewalsNorNodes(t *testing.T
 		for _, resource := range []string{"a", "b"} {
 			locks = append(locks, r.mustLock(r.Manager, resource, redlock.WithAutoRenew()))
 		}
-		passTime(20 * time.Second)
+		advance(20 * time.Second)
 		if acquired != 3 || renewed != 1 {
 			t.Fatalf("%d were acquired, %d renewals were told", acquired, renewed)
 		}
 		for _, n := range r.nodes { // the one that takes the majority away comes back first
 			n.Kill()
-			passTime(time.Second / 2)
+			advance(time.Second / 2)
 			n.Start()
-			passTime(2 * time.Second)
+			advance(2 * time.Second)
 		}
 		for _, lock := range locks {
 			if err := lock.Err(); err != nil {
@@ -251,19 +252,19 @@ type slowLog struct{ slog.Handler }
 func (slowLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (slowLog) Handle(context.Context, slog.Record) error {
-	passFor(15 * time.Second)
+	sleep(15 * time.Second)
 	return nil
 }
 
 func TestALogThatBlocksKeepsNoNodeOut(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		each(r.nodes, (*fakeredis.Node).Kill)
-		passTime(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		each(r.nodes, (*fakeredis.Node).Start)
-		passTime(2 * time.Second)
+		advance(2 * time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
-		passTime(2 * time.Minute) // the log is written
+		advance(2 * time.Minute) // the log is written
 	}, redlock.WithLogger(slog.New(slowLog{})))
 }
 
@@ -275,7 +276,7 @@ func TestALockWhoseHookPanicsIsGivenBack(t *testing.T) {
 				t.Errorf("the panic has not come up in the caller, or held are %v", r.Held())
 			}
 			synctest.Wait()
-			r.mustHave("a", 0)
+			r.requireKeys("a", 0)
 		}()
 		_, _ = r.Lock(t.Context(), "a", redlock.WithNoExpiry())
 	}, redlock.WithHooks(broken))

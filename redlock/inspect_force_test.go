@@ -9,14 +9,15 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func TestInspectTellsWhoHoldsAResourceByMajorityAndNodeByNode(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.manager(redlock.Config{Owner: "worker"}), "a")
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.newManager(redlock.Config{Owner: "worker"}), "a")
 		r.nodes[2].Do("DEL", "a")
-		passTime(4 * time.Second)
+		advance(4 * time.Second)
 		state, err := r.Inspect(t.Context(), "a")
 		want := redlock.NodeState{Token: lock.Token(), Owner: "worker", Remaining: 6 * time.Second}
 		got := redlock.NodeState{Token: state.Token, Owner: state.Owner, Remaining: state.Remaining}
@@ -67,7 +68,7 @@ func TestWhatAMajorityHasSaysWhoHoldsAResourceAndForHowLong(t *testing.T) {
 
 func TestInspectWithoutAMajorityReturnsWhatItHas(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.keep(0, 0, 0)
+		r.setKeys(0, 0, 0)
 		r.nodes[0].Kill()
 		if state, err := r.Inspect(t.Context(), "a"); state.Token != "mine" || state.Nodes[0].Err == nil || err != nil {
 			t.Errorf("with a dead minority: got %+v, %v", state, err)
@@ -82,23 +83,23 @@ func TestInspectWithoutAMajorityReturnsWhatItHas(t *testing.T) {
 }
 
 func TestForceUnlockDropsEveryTokenThatANodeKeepsAndNothingElse(t *testing.T) {
-	onBoth(t, 4, func(t *testing.T, r *rig) {
+	onBothTransports(t, 4, func(t *testing.T, r *rig) {
 		for i, token := range []string{"one", "another", "one", "with a fence\x1f7"} {
 			r.nodes[i].Set("a", token, time.Duration(i)*time.Minute)
 		}
 		r.nodes[0].Set("ab", "one", time.Minute)
 		for range 2 { // that there is none is no error
-			r.must(r.ForceUnlock(t.Context(), "a"))
+			require.NoError(t, r.ForceUnlock(t.Context(), "a"))
 		}
-		r.mustHave("a", 0)
-		r.mustHave("ab", 1)
+		r.requireKeys("a", 0)
+		r.requireKeys("ab", 1)
 	})
 }
 
 func TestForceUnlockHitsNoHolderThatComesAfterItHasLooked(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
-		r.keep(time.Minute, time.Minute, time.Minute)
+		r.connect()
+		r.setKeys(time.Minute, time.Minute, time.Minute)
 		for _, node := range r.nodes {
 			scripts := 0
 			node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -123,8 +124,8 @@ func TestForceUnlockHitsNoHolderThatComesAfterItHasLooked(t *testing.T) {
 
 func TestForceUnlockIsNoSuccessWhereNoNodeHasSaidInTimeWhatItKeeps(t *testing.T) {
 	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
-		r.connected()
-		r.keep(0, 0, 0)
+		r.connect()
+		r.setKeys(0, 0, 0)
 		for _, node := range r.nodes {
 			asked := false
 			node.OnCommand(func(fakeredis.Command) (a fakeredis.Action) {
@@ -142,28 +143,28 @@ func TestForceUnlockIsNoSuccessWhereNoNodeHasSaidInTimeWhatItKeeps(t *testing.T)
 
 func TestForceUnlockDropsNothingOnceItsCtxHasEnded(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
-		r.keep(0, 0, 0)
+		r.connect()
+		r.setKeys(0, 0, 0)
 		r.nodes[2].OnCommand(when("EVAL", fakeredis.Action{Delay: 100 * time.Millisecond}))
-		err := r.ForceUnlock(within(t, 50*time.Millisecond), "a")
+		err := r.ForceUnlock(withTimeout(t, 50*time.Millisecond), "a")
 		if !errors.Is(err, redlock.ErrNoQuorum) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 	})
 }
 
 func TestForceUnlockNeedsTheWordOfAMajorityThatTheResourceIsGone(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"dead": (*fakeredis.Node).Kill, "may not delete": func(node *fakeredis.Node) { node.Deny("del") },
 		"keeps no lock": func(node *fakeredis.Node) { node.Do("DEL", "a"); node.Do("RPUSH", "a", "no", "lock") },
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		r.keep(0, 0, 0)
+		r.setKeys(0, 0, 0)
 		fault(r.nodes[2])
 		if err := r.ForceUnlock(t.Context(), "a"); err != nil {
 			t.Errorf("of a minority: %v", err)
 		}
-		r.keep(0, 0)
+		r.setKeys(0, 0)
 		fault(r.nodes[1])
 		if err := r.ForceUnlock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("of a majority: %v", err)
@@ -172,10 +173,10 @@ func TestForceUnlockNeedsTheWordOfAMajorityThatTheResourceIsGone(t *testing.T) {
 }
 
 func TestALockOfThisManagerThatIsForcedIsLostAtOnceAndGoesToWhoeverWaits(t *testing.T) {
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, kept := r.mustLock(r.Manager, "a", redlock.WithNoExpiry()), r.mustLock(r.Manager, "b")
-		won := r.waitFor(r.manager(rarely), "a")
-		settled()
+		won := r.lockAsync(r.newManager(rarePolling), "a")
+		settleWaiters()
 		start := time.Now()
 		if err := r.ForceUnlock(t.Context(), "a"); err != nil || lock.Err() != redlock.ErrLost || !kept.Valid() {
 			t.Errorf("got %v; it is over with %v, another one with %v", err, lock.Err(), kept.Err())
@@ -188,7 +189,7 @@ func TestALockOfThisManagerThatIsForcedIsLostAtOnceAndGoesToWhoeverWaits(t *test
 }
 
 func TestForceUnlockAllDropsWhatBeginsWithThePrefixAndMayBeALock(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		for _, prefix := range []string{"job:", "a*", "a?", "a[b]", `a\`, "[^a]", "*", "ü*", "a\n*"} {
 			for _, node := range r.nodes {
 				node.FlushAll()
@@ -231,10 +232,10 @@ func TestForceUnlockAllOfManyResourcesCountsEachOnceAndLeavesTheLibrarysOwn(t *t
 }
 
 func TestForceUnlockAllThatIsCutShortBlamesNoNode(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]string{
+	forEachCase(t, 3, redlock.Config{}, map[string]string{
 		"connecting": "PING", "dropping": "EVALSHA",
 	}, func(t *testing.T, r *rig, command string) {
-		r.keep(0, 0, 0)
+		r.setKeys(0, 0, 0)
 		each(r.nodes, func(node *fakeredis.Node) {
 			node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 				if c.Name == command {
@@ -243,7 +244,7 @@ func TestForceUnlockAllThatIsCutShortBlamesNoNode(t *testing.T) {
 				return a
 			})
 		})
-		_, err := r.ForceUnlockAll(within(t, 100*time.Millisecond), "a")
+		_, err := r.ForceUnlockAll(withTimeout(t, 100*time.Millisecond), "a")
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// wantListed checks the names that a call of List or ListAll reports.
-func wantListed(
+// requireListed checks the names that a call of List or ListAll reports.
+func requireListed(
 	t *testing.T, list func(context.Context, string) (redlock.Listing, error), prefix string, want ...string,
 ) redlock.Listing {
 	t.Helper()
@@ -34,14 +34,14 @@ func wantListed(
 
 // List describes held locks, leftovers and the waiters of a semaphore in order, and omits the library's keys.
 func TestList(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		worker := r.manager(redlock.Config{Owner: "worker"})
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		worker := r.newManager(redlock.Config{Owner: "worker"})
 		fenced := r.mustLock(worker, "b", redlock.WithFence())
 		r.mustLock(worker, "a", redlock.WithNoExpiry())
 		r.mustLock(worker, "c")
 		permit := r.mustLock(worker, "d", redlock.WithPermits(1))
-		won := r.waitFor(r.manager(redlock.Config{Owner: "next"}), "d", redlock.WithPermits(1))
-		passTime(4 * time.Second)
+		won := r.lockAsync(r.newManager(redlock.Config{Owner: "next"}), "d", redlock.WithPermits(1))
+		advance(4 * time.Second)
 		r.nodes[0].Do("DEL", "b", "c")
 		r.nodes[1].Do("DEL", "c")
 
@@ -56,7 +56,7 @@ func TestList(t *testing.T) {
 		if got, err := r.ListAll(t.Context(), ""); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("got %+v, %v\nwant %+v", got, err, want)
 		}
-		wantListed(t, r.List, "d:", "d:0")
+		requireListed(t, r.List, "d:", "d:0")
 		r.mustUnlock(permit)
 		r.mustUnlock(<-won)
 	})
@@ -71,14 +71,14 @@ func TestList_OtherStrings(t *testing.T) {
 			n.Do("HSET", "app:hash", "secret", "secret")
 		}
 		lock := r.mustLock(r.Manager, "app:import", redlock.WithToken("secret"))
-		if listing := wantListed(t, r.List, ""); listing.Skipped != 3 {
+		if listing := requireListed(t, r.List, ""); listing.Skipped != 3 {
 			t.Errorf("Skipped = %d, want 3", listing.Skipped)
 		}
-		all := wantListed(t, r.ListAll, "", "app:cache", "app:import")
-		prefixed := wantListed(t, r.manager(redlock.Config{KeyPrefix: "app:"}).List, "", "cache", "import")
-		won := r.waitFor(r.manager(redlock.Config{}), "app:import")
-		passTime(time.Second)
-		awaited := wantListed(t, r.List, "", "app:import")
+		all := requireListed(t, r.ListAll, "", "app:cache", "app:import")
+		prefixed := requireListed(t, r.newManager(redlock.Config{KeyPrefix: "app:"}).List, "", "cache", "import")
+		won := r.lockAsync(r.newManager(redlock.Config{}), "app:import")
+		advance(time.Second)
+		awaited := requireListed(t, r.List, "", "app:import")
 		if text := fmt.Sprint(all, prefixed, awaited); strings.Contains(text, "sec") || strings.Contains(text, "4711") {
 			t.Errorf("a value appears in %s", text)
 		}
@@ -104,7 +104,7 @@ func TestList_Lookalike(t *testing.T) {
 	} {
 		bubble(t, c.nodes, redlock.Config{Owner: "lister"}, func(t *testing.T, r *rig) {
 			r.nodes[0].Set("key", strings.Repeat("0a", 16)+"@"+c.label, c.ttl)
-			if got := wantListed(t, r.ListAll, "", "key").Locks[0].Owner; got != c.owner {
+			if got := requireListed(t, r.ListAll, "", "key").Locks[0].Owner; got != c.owner {
 				t.Errorf("%+v: Owner = %q", c, got)
 			}
 		})
@@ -119,7 +119,7 @@ func TestList_Prefix(t *testing.T) {
 			r.mustLock(r.Manager, name)
 		}
 		for _, name := range names {
-			if text := fmt.Sprint(wantListed(t, r.List, name, name)); strings.Contains(text, "\x1b") {
+			if text := fmt.Sprint(requireListed(t, r.List, name, name)); strings.Contains(text, "\x1b") {
 				t.Errorf("printed %q", text)
 			}
 		}
@@ -155,14 +155,14 @@ func TestList_Outage(t *testing.T) {
 
 // List ends with its deadline, even through a client that ignores it.
 func TestList_Deadline(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()
-		_, err := r.List(within(t, 200*time.Millisecond), "")
+		_, err := r.List(withTimeout(t, 200*time.Millisecond), "")
 		if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 200*time.Millisecond {
 			t.Errorf("error = %v after %v", err, time.Since(start))
 		}
-		passTime(3 * time.Second)
+		advance(3 * time.Second)
 	})
 }
 

@@ -16,26 +16,27 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func TestALockIsHeldByAMajorityAndRefusedToOthers(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		other := r.manager(redlock.Config{})
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		other := r.newManager(redlock.Config{})
 		lock := r.mustLock(r.Manager, "a")
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 		if _, err := other.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrTaken) {
 			t.Errorf("the second holder got %v", err)
 		}
 		if locked, err := other.IsLocked(t.Context(), "a"); !locked || err != nil {
 			t.Errorf("got %v, %v", locked, err)
 		}
-		r.must(lock.Extend(t.Context(), time.Minute))
+		require.NoError(t, lock.Extend(t.Context(), time.Minute))
 		if held, err := lock.IsHeld(t.Context()); !held || err != nil {
 			t.Error(held, err)
 		}
 		r.mustUnlock(lock)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 		r.mustLock(other, "a")
 	})
 }
@@ -56,7 +57,7 @@ func TestAMajorityIsOneOfAllConfiguredNodes(t *testing.T) {
 
 func TestUntilIsCountedFromBeforeTheFirstRequestWithTheMillisecondsThatAreSent(t *testing.T) {
 	bubble(t, 3, redlock.Config{DriftFactor: 0.1, Margin: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
 		const ttl = 1501 * time.Millisecond
 		start := time.Now()
@@ -72,7 +73,7 @@ func TestUntilIsCountedFromBeforeTheFirstRequestWithTheMillisecondsThatAreSent(t
 
 func TestGrantsThatComeTooLateToBeTrustedAreNoLock(t *testing.T) {
 	bubble(t, 3, redlock.Config{NodeTimeout: time.Second}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a", redlock.WithTTL(200*time.Millisecond))
@@ -82,8 +83,8 @@ func TestGrantsThatComeTooLateToBeTrustedAreNoLock(t *testing.T) {
 		if took := time.Since(start); took > 200*time.Millisecond {
 			t.Errorf("it waited for %v, past the lock's own end", took)
 		}
-		passTime(time.Second)
-		r.mustHave("a", 0)
+		advance(time.Second)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -107,7 +108,7 @@ func TestTheHolderLearnsOfItsLossFromALocalTimer(t *testing.T) {
 		if lock.Valid() || lock.Remaining() != 0 {
 			t.Error("a lock that is over is valid")
 		}
-		r.mustHave("a", 3) // the nodes keep it a little longer: nobody else can have it yet
+		r.requireKeys("a", 3) // the nodes keep it a little longer: nobody else can have it yet
 	})
 }
 
@@ -132,16 +133,16 @@ func TestEachAttemptHasATokenOfItsOwn(t *testing.T) {
 }
 
 func TestADeadOrSilentMinorityCostsNothing(t *testing.T) {
-	inEach(t, 5, redlock.Config{}, map[string]func(*fakeredis.Node){
+	forEachCase(t, 5, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
 		"cut off": func(node *fakeredis.Node) { node.Blackhole(true) },
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		r.connected()
+		r.connect()
 		each(r.nodes[:2], fault)
 		start := time.Now()
 		for range 20 {
 			lock := r.mustLock(r.Manager, "a")
-			r.must(lock.Extend(t.Context(), 0))
+			require.NoError(t, lock.Extend(t.Context(), 0))
 			if locked, err := r.IsLocked(t.Context(), "a"); !locked || err != nil {
 				t.Fatal(locked, err)
 			}
@@ -235,20 +236,20 @@ func TestAResourceThatCannotBeAKeyIsRefusedBeforeAnythingIsSent(t *testing.T) {
 
 func TestACallWhoseContextHasEndedSaysSo(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.keep(0, 0, 0)
-		for name, err := range callsWith(canceled(t), r.Manager) {
+		r.setKeys(0, 0, 0)
+		for name, err := range callsWith(canceledContext(t), r.Manager) {
 			if !errors.Is(err, context.Canceled) || errors.Is(err, redlock.ErrTaken) || errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("%s: got %v", name, err)
 			}
 		}
 		start := time.Now()
-		_, err := r.Lock(within(t, time.Second), "a")
+		_, err := r.Lock(withTimeout(t, time.Second), "a")
 		took := time.Since(start)
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, redlock.ErrTaken) || took != time.Second {
 			t.Errorf("got %v after %v", err, took)
 		}
 		each(r.nodes, (*fakeredis.Node).Pause)
-		_, err = r.TryLock(within(t, 10*time.Millisecond), "b")
+		_, err = r.TryLock(withTimeout(t, 10*time.Millisecond), "b")
 		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}
@@ -301,7 +302,7 @@ func TestNoFormOfALockAStateOrAnErrorShowsATokenInFull(t *testing.T) {
 var errWork = errors.New("work failed")
 
 func TestDoReleasesWhateverItsFunctionDoes(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(context.Context, *redlock.Lock) error{
+	forEachCase(t, 3, redlock.Config{}, map[string]func(context.Context, *redlock.Lock) error{
 		"returns":            func(context.Context, *redlock.Lock) error { return nil },
 		"fails":              func(context.Context, *redlock.Lock) error { return errWork },
 		"unlocks itself":     func(ctx context.Context, l *redlock.Lock) error { return l.Unlock(ctx) },
@@ -317,22 +318,22 @@ func TestDoReleasesWhateverItsFunctionDoes(t *testing.T) {
 					t.Errorf("the panic has become %v", err)
 				}
 			}()
-			if err := r.Do(within(t, time.Minute), "a", fn); err != nil && err != errWork {
+			if err := r.Do(withTimeout(t, time.Minute), "a", fn); err != nil && err != errWork {
 				t.Errorf("got %v", err)
 			}
 		}()
 		<-done
 		synctest.Wait()
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestDoRenewsUntilItsFunctionReturns(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
-		ctx := within(t, 10*time.Second)
+		ctx := withTimeout(t, 10*time.Second)
 		err := r.Do(ctx, "a", func(ctx context.Context, lock *redlock.Lock) error {
 			for range 60 { // ctx ends in the middle of it
-				passTime(time.Second)
+				advance(time.Second)
 				if !lock.Valid() {
 					t.Fatal("the lock is over")
 				}
@@ -348,7 +349,7 @@ func TestDoRenewsUntilItsFunctionReturns(t *testing.T) {
 // A call that races Unlock reports the release, and does not blame the nodes.
 func TestIsHeld_RacingUnlock(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		lock := r.mustLock(r.Manager, "a")
 		// IsHeld reads the context's error after the lock's.
 		ctx := onErr{t.Context(), sync.OnceFunc(func() { r.mustUnlock(lock) })}

@@ -100,9 +100,9 @@ func TestARenewedLockTakesAtMost400Bytes(t *testing.T) {
 			if _, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew()); err != nil {
 				t.Fatal(err)
 			}
-			passFor(10 * time.Millisecond) // timers that ring at once start goroutines, whose memory stays
+			sleep(10 * time.Millisecond) // timers that ring at once start goroutines, whose memory stays
 		}
-		passTime(time.Minute) // each is renewed
+		advance(time.Minute) // each is renewed
 		if size := (heapInUse() - before) / locks; size > 400 {
 			t.Errorf("it takes %d", size)
 		}

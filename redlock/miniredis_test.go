@@ -15,7 +15,7 @@ import (
 // Users test with miniredis, whose Lua differs from that of a server. The queue works there too.
 func TestMiniredis_Queue(t *testing.T) {
 	server := miniredis.RunT(t)
-	ctx := within(t, time.Minute)
+	ctx := withTimeout(t, time.Minute)
 	open := func() *redlock.Manager {
 		m, err := redlock.Open(server.Addr())
 		if err != nil {
@@ -141,7 +141,7 @@ func TestMiniredis_Do(t *testing.T) {
 		if err := m.Do(t.Context(), "a", noWork); err != nil || server.Exists("a") {
 			t.Fatalf("got %v and the keys %q", err, server.Keys())
 		}
-		err := m.Do(within(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
+		err := m.Do(withTimeout(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
 			server.FastForward(time.Hour)
 			<-ctx.Done()
 			return nil

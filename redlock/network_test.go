@@ -13,39 +13,20 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-func (r *rig) setRoundTrip(d time.Duration) {
-	each(r.nodes, func(n *fakeredis.Node) { n.SetDelay(d/2, d/2) })
-}
-
-// dropConnections makes the open connections silent, as a NAT that has forgotten them does.
-func (r *rig) dropConnections() {
-	each(r.nodes, func(n *fakeredis.Node) {
-		dead := n.Conns()
-		n.OnCommand(func(c fakeredis.Command) fakeredis.Action {
-			return fakeredis.Action{Drop: slices.Contains(dead, c.Conn)}
-		})
-	})
-}
-
-func countCommands(n *fakeredis.Node, name string) int {
-	return len(slices.DeleteFunc(n.Commands(), func(c fakeredis.Command) bool { return c.Name != name }))
-}
-
-func noWork(context.Context, *redlock.Lock) error { return nil }
 
 // The first call succeeds on a distant network, and a warm acquire takes one round trip.
 func TestDefaults_DistantNodes(t *testing.T) {
 	for _, roundTrip := range []time.Duration{8 * time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond} {
 		for name, opt := range map[string]redlock.LockOption{"plain": redlock.WithCarry(nil), "token": jobToken} {
 			t.Run(fmt.Sprint(roundTrip, name), func(t *testing.T) {
-				onBoth(t, 3, func(t *testing.T, r *rig) {
+				onBothTransports(t, 3, func(t *testing.T, r *rig) {
 					r.setRoundTrip(roundTrip)
 					ttl := redlock.WithTTL(500 * time.Millisecond)
 					r.mustUnlock(r.mustLock(r.Manager, "a", ttl, opt))
-					passTime(4 * roundTrip) // a node that connected late may still have to release
+					advance(4 * roundTrip) // a node that connected late may still have to release
 					start := time.Now()
 					r.mustLock(r.Manager, "a", ttl, opt)
 					if took := time.Since(start); took != roundTrip {
@@ -93,15 +74,15 @@ func TestDefaults_FreshConnection(t *testing.T) {
 		},
 		"just back": func(r *rig) {
 			each(r.nodes, (*fakeredis.Node).Kill)
-			passTime(200 * time.Millisecond)
+			advance(200 * time.Millisecond)
 			each(r.nodes, (*fakeredis.Node).Start)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inEach(t, 3, redlock.Config{}, allCalls, func(_ *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
+			forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
 				lock := r.mustLock(r.Manager, "a")
 				fault(r)
-				r.must(call(r, lock))
+				require.NoError(t, call(r, lock))
 			})
 		})
 	}
@@ -109,7 +90,7 @@ func TestDefaults_FreshConnection(t *testing.T) {
 
 // Without a majority, every call fails within the majority wait plus ConnectTimeout.
 func TestDefaults_NoMajority(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
+	forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
 		start := time.Now()
@@ -134,14 +115,14 @@ func TestNodeTimeout_Explicit(t *testing.T) {
 // A silent Pub/Sub connection is replaced.
 func TestDefaults_DeadSubscription(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.manager(redlock.Config{TTL: time.Hour}), "a")
-		won := r.waitFor(r.Manager, "a", redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
-		passTime(time.Second)
+		lock := r.mustLock(r.newManager(redlock.Config{TTL: time.Hour}), "a")
+		won := r.lockAsync(r.Manager, "a", redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
+		advance(time.Second)
 		subscription := slices.Max(r.nodes[0].Conns())
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			return fakeredis.Action{DropReply: c.Conn == subscription}
 		})
-		passTime(12 * time.Second)
+		advance(12 * time.Second)
 		r.mustUnlock(lock)
 		if len(won) == 0 {
 			t.Error("the waiter missed the release")
@@ -164,24 +145,26 @@ func TestDefaults_Burst(t *testing.T) {
 				if err == nil {
 					err = lock.Detach()
 				}
-				r.must(err)
+				if err != nil {
+					t.Errorf("resource %d: error = %v, want nil", i, err)
+				}
 			})
 		}
 		synctest.Wait()
 		start := time.Now()
-		r.must(released.Unlock(t.Context()))
+		require.NoError(r.t, released.Unlock(t.Context()))
 		if took := time.Since(start); took > 80*time.Millisecond {
 			t.Errorf("Unlock took %v", took)
 		}
 		callers.Wait()
-		r.must(renewed.Err())
+		require.NoError(r.t, renewed.Err())
 	})
 }
 
 var oneReplica = redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 1}}}
 
-// tryMany calls TryLock concurrently for n resources.
-func (r *rig) tryMany(n int) []error {
+// tryLockMany calls TryLock concurrently for n resources.
+func tryLockMany(r *rig, n int) []error {
 	errs := make([]error, n)
 	var callers sync.WaitGroup
 	for i := range n {
@@ -194,15 +177,15 @@ func (r *rig) tryMany(n int) []error {
 // Concurrent writes share a WAIT, and a dead replica builds no backlog.
 func TestReplicas_SharedWait(t *testing.T) {
 	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
-		r.connected()
-		for _, err := range r.tryMany(256) {
+		r.connect()
+		for _, err := range tryLockMany(r, 256) {
 			if !strings.Contains(fmt.Sprint(err), "replicas did not acknowledge") {
 				t.Fatalf("without a replica: got %v", err)
 			}
 		}
 		r.nodes[0].SetReplicas(1, 3*time.Millisecond)
 		start := time.Now()
-		r.must(errors.Join(r.tryMany(256)...))
+		require.NoError(t, errors.Join(tryLockMany(r, 256)...))
 		if took, waits := time.Since(start), countCommands(r.nodes[0], "WAIT"); took > 6*time.Millisecond || waits > 4 {
 			t.Errorf("took %v and %d WAITs", took, waits)
 		}
@@ -221,14 +204,14 @@ func TestReplicas_WaitError(t *testing.T) {
 
 // TryLock needs one round trip to find a holder or other data.
 func TestTryLock_OneRoundTrip(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "held")
 		each(r.nodes, func(n *fakeredis.Node) { n.Do("RPUSH", "list", "x") })
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		start := time.Now()
 		_, held := r.TryLock(t.Context(), "held")
 		_, list := r.TryLock(t.Context(), "list")
-		if !errors.Is(held, redlock.ErrTaken) || !errors.As(list, new(*redlock.ConfigError)) || time.Since(start) != 2*trip {
+		if !errors.Is(held, redlock.ErrTaken) || !errors.As(list, new(*redlock.ConfigError)) || time.Since(start) != 2*rtt {
 			t.Errorf("got %v and %v after %v", held, list, time.Since(start))
 		}
 	})
@@ -244,7 +227,7 @@ func TestTryLock_NoSetWithGet(t *testing.T) {
 
 // Every dial gets the whole ConnectTimeout, so a server that is slow to accept returns after an outage.
 func TestDefaults_SlowRedial(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		slowly := func(ctx context.Context, network, address string) (net.Conn, error) {
 			select {
 			case <-time.After(900 * time.Millisecond):
@@ -253,13 +236,13 @@ func TestDefaults_SlowRedial(t *testing.T) {
 				return nil, ctx.Err()
 			}
 		}
-		m := r.manager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: slowly}}})
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: slowly}}})
 		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
 		r.nodes[0].Kill()
-		passTime(1500 * time.Millisecond)
+		advance(1500 * time.Millisecond)
 		r.nodes[0].Start()
-		passTime(20 * time.Second)
-		r.must(lock.Err())
+		advance(20 * time.Second)
+		require.NoError(t, lock.Err())
 	})
 }
 
@@ -280,14 +263,14 @@ func TestDefaults_DefaultUser(t *testing.T) {
 
 // Unlock ends with its deadline, or with the short wait that a release always gets, however long NodeTimeout is.
 func TestUnlock_DeadlineWithNodeTimeout(t *testing.T) {
-	inEach(t, 3, redlock.Config{NodeTimeout: 5 * time.Second}, map[string][]redlock.LockOption{
+	forEachCase(t, 3, redlock.Config{NodeTimeout: 5 * time.Second}, map[string][]redlock.LockOption{
 		"plain": nil, "token": {jobToken},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		lock := r.mustLock(r.Manager, "a", opts...)
 		each(r.nodes, (*fakeredis.Node).Pause)
 		for deadline, want := range map[time.Duration]time.Duration{200: 250, 400: 400} {
 			start := time.Now()
-			err := lock.Unlock(within(t, deadline*time.Millisecond))
+			err := lock.Unlock(withTimeout(t, deadline*time.Millisecond))
 			if took := time.Since(start); !errors.Is(err, redlock.ErrNoQuorum) || took > (want+1)*time.Millisecond {
 				t.Errorf("got %v after %v", err, took)
 			}
@@ -297,10 +280,10 @@ func TestUnlock_DeadlineWithNodeTimeout(t *testing.T) {
 
 // ForceUnlockAll ends with its deadline, even through a client that ignores it.
 func TestForceUnlockAll_Deadline(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()
-		_, err := r.ForceUnlockAll(within(t, 200*time.Millisecond), "a")
+		_, err := r.ForceUnlockAll(withTimeout(t, 200*time.Millisecond), "a")
 		if took := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || took > 200*time.Millisecond {
 			t.Errorf("got %v after %v", err, took)
 		}

@@ -15,15 +15,15 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func TestConnectionsAreMadeAtTheFirstUseAndAreOneANodeHoweverManyCallersThereAre(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		passTime(time.Minute)
+		advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
 			if len(node.Conns()) != 0 {
 				t.Error("a connection was made before the first use")
@@ -36,7 +36,9 @@ func TestConnectionsAreMadeAtTheFirstUseAndAreOneANodeHoweverManyCallersThereAre
 				if err == nil {
 					err = lock.Unlock(t.Context())
 				}
-				r.must(err)
+				if err != nil {
+					t.Errorf("resource %d: error = %v, want nil", i, err)
+				}
 			})
 		}
 		calls.Wait()
@@ -51,18 +53,18 @@ func TestConnectionsAreMadeAtTheFirstUseAndAreOneANodeHoweverManyCallersThereAre
 
 func TestAConnectionThatItsServerClosesCostsNoVoteAfterwards(t *testing.T) {
 	t.Parallel()
-	inEach(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"idle for too long": func(node *fakeredis.Node) { node.SetIdleTimeout(time.Second) },
 		"killed":            (*fakeredis.Node).KillClients,
 	}, func(t *testing.T, r *rig, closes func(*fakeredis.Node)) {
 		each(r.nodes, closes)
 		for _, idle := range []time.Duration{10 * time.Second, 1500 * time.Millisecond} {
-			r.connected()
-			passTime(idle)
+			r.connect()
+			advance(idle)
 			each(r.nodes, closes)
 			synctest.Wait()
 			lock := r.mustLock(r.Manager, "a")
-			r.mustHave("a", 3)
+			r.requireKeys("a", 3)
 			r.mustUnlock(lock)
 		}
 	})
@@ -70,12 +72,12 @@ func TestAConnectionThatItsServerClosesCostsNoVoteAfterwards(t *testing.T) {
 
 func TestAConnectionThatHasGoneSilentIsReplacedBeforeItIsNeeded(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		silent := r.nodes[0].Conns()[0]
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action { return fakeredis.Action{Drop: c.Conn == silent} })
-		passTime(15 * time.Second)
+		advance(15 * time.Second)
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 	})
 }
 
@@ -87,19 +89,19 @@ func TestANodeVotesAgainWithinASecondOfComingBack(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				r.connected()
+				r.connect()
 				if name == "it had no room" {
 					if c, err := r.net.DialContext(t.Context(), "tcp", nodeAddress(1)); err == nil {
 						defer c.Close()
 					}
 				}
 				fault(r.nodes[1])
-				passTime(17 * time.Second)
+				advance(17 * time.Second)
 				r.nodes[1].SetMaxClients(0)
-				r.heal(1)
-				passTime(time.Second)
+				r.clearFaults(1)
+				advance(time.Second)
 				r.mustLock(r.Manager, "a")
-				r.mustHave("a", 3)
+				r.requireKeys("a", 3)
 			})
 		})
 	}
@@ -108,7 +110,7 @@ func TestANodeVotesAgainWithinASecondOfComingBack(t *testing.T) {
 func TestANodeThatTakesNoMoreBytesHoldsUpNobodyAndVotesAgain(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].SetBuffer(4 << 10)
-		r.connected()
+		r.connect()
 		goroutines, start := runtime.NumGoroutine(), time.Now()
 		r.nodes[0].Blackhole(true)
 		for i := range 500 {
@@ -117,11 +119,11 @@ func TestANodeThatTakesNoMoreBytesHoldsUpNobodyAndVotesAgain(t *testing.T) {
 		if took, more := time.Since(start), runtime.NumGoroutine()-goroutines; took != 0 || more > 2 {
 			t.Errorf("it took %v and %d goroutines", took, more)
 		}
-		passTime(10 * time.Second)
+		advance(10 * time.Second)
 		r.nodes[0].Blackhole(false)
-		passTime(time.Second)
+		advance(time.Second)
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 	})
 }
 
@@ -131,7 +133,7 @@ func TestAReplyThatIsOutOfStepEndsTheConnectionAndIsNoGrant(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%q", broken), func(t *testing.T) {
 			bubble(t, 1, shortTimeout, func(t *testing.T, r *rig) {
-				r.connected()
+				r.connect()
 				first := r.nodes[0].Conns()[0]
 				once := true
 				r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -148,7 +150,7 @@ func TestAReplyThatIsOutOfStepEndsTheConnectionAndIsNoGrant(t *testing.T) {
 				} else if !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("got %v, %v", lock, err)
 				}
-				passTime(3 * time.Second)
+				advance(3 * time.Second)
 				if ids := r.nodes[0].Conns(); len(ids) != 1 || ids[0] == first {
 					t.Errorf("the connections are %v, the broken one was %d", ids, first)
 				}
@@ -194,7 +196,7 @@ func TestServersThatMustNotVoteAreRefusedAtConnection(t *testing.T) {
 					t.Errorf("got %v", err)
 				}
 				r.mustLock(r.Manager, "a") // the other two are a majority
-				r.mustHave("a", 2)
+				r.requireKeys("a", 2)
 				r.nodes[2].Kill()
 				_, err = r.TryLock(t.Context(), "b")
 				if !errors.Is(err, redlock.ErrNoQuorum) || strings.Contains(err.Error(), "hunter") {
@@ -207,18 +209,18 @@ func TestServersThatMustNotVoteAreRefusedAtConnection(t *testing.T) {
 
 func TestOfTwoNodesThatAreOneServerTheOtherMayVoteWhenTheFirstHasGone(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[1].SetRunID(r.nodes[0].RunID())
 		r.nodes[1].KillClients()
-		passTime(time.Second)
+		advance(time.Second)
 		if err := r.Ping(t.Context()); err == nil || !strings.Contains(err.Error(), nodeAddress(0)) ||
 			!strings.Contains(err.Error(), nodeAddress(1)) {
 			t.Errorf("%v does not name both", err)
 		}
 		r.nodes[0].Kill()
-		passTime(2 * time.Second)
+		advance(2 * time.Second)
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 2)
+		r.requireKeys("a", 2)
 	})
 }
 
@@ -227,9 +229,9 @@ func TestAServerThatDoesNotTellItsRunIDVotesAndIsWarnedAboutOnce(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("info")
 		for range 3 {
-			r.connected()
+			r.connect()
 			r.nodes[0].KillClients()
-			passTime(3 * time.Second)
+			advance(3 * time.Second)
 		}
 		if got := strings.Count(log.String(), "run_id"); got != 1 {
 			t.Errorf("%d warnings: %s", got, log.String())
@@ -239,10 +241,10 @@ func TestAServerThatDoesNotTellItsRunIDVotesAndIsWarnedAboutOnce(t *testing.T) {
 
 func TestAGrantAnExtendAndAResumeCountWhenAllReplicasHaveConfirmedThem(t *testing.T) {
 	bubble(t, 1, redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}}, func(t *testing.T, r *rig) {
-		node, again := r.nodes[0], r.manager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}})
+		node, again := r.nodes[0], r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}})
 		node.SetReplicas(2, 0)
 		lock := r.mustLock(r.Manager, "a")
-		r.must(lock.Extend(t.Context(), 0))
+		require.NoError(t, lock.Extend(t.Context(), 0))
 		node.SetReplicas(1, 0)
 		_, resumed := again.Resume(t.Context(), "a", lock.Token())
 		_, tried := r.TryLock(t.Context(), "b")
@@ -251,8 +253,8 @@ func TestAGrantAnExtendAndAResumeCountWhenAllReplicasHaveConfirmedThem(t *testin
 				t.Errorf("with one of two replicas: got %v", err)
 			}
 		}
-		passTime(time.Second)
-		r.mustHave("b", 0)
+		advance(time.Second)
+		r.requireKeys("b", 0)
 		node.SetReplicas(2, 0)
 		if _, err := again.Resume(t.Context(), "a", lock.Token()); err != nil {
 			t.Error(err)
@@ -268,7 +270,7 @@ func TestAGrantAnExtendAndAResumeCountWhenAllReplicasHaveConfirmedThem(t *testin
 func TestANodesDialerOpensAllOfItsConnectionsWithinTwoSeconds(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		var dialled atomic.Int32
-		m := r.manager(redlock.Config{NodeTimeout: time.Minute, Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: func(
+		m := r.newManager(redlock.Config{NodeTimeout: time.Minute, Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: func(
 			ctx context.Context, network, address string,
 		) (net.Conn, error) {
 			if dialled.Add(1) > 4 {
@@ -277,7 +279,7 @@ func TestANodesDialerOpensAllOfItsConnectionsWithinTwoSeconds(t *testing.T) {
 			return r.net.DialContext(ctx, network, address)
 		}}}})
 		r.mustLock(r.Manager, "a")
-		ctx := within(t, time.Second)
+		ctx := withTimeout(t, time.Second)
 		_, _ = m.Lock(ctx, "a")                                       // one for commands, its witness, and one for releases
 		if _, err := m.ForceUnlockAll(t.Context(), "a"); err != nil { // one to look for keys
 			t.Error(err)
@@ -295,7 +297,7 @@ func TestANodesDialerOpensAllOfItsConnectionsWithinTwoSeconds(t *testing.T) {
 
 func TestAUsersClientWhoseServerIsAwayVotesAgainAndLeavesNoKey(t *testing.T) {
 	onClients(t, 3, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[0].Kill()
 		r.nodes[1].Pause()
 		start := time.Now()
@@ -303,27 +305,27 @@ func TestAUsersClientWhoseServerIsAwayVotesAgainAndLeavesNoKey(t *testing.T) {
 		if took := time.Since(start); !errors.Is(err, redlock.ErrNoQuorum) || took > 4*time.Second {
 			t.Errorf("got %v after %v", err, took)
 		}
-		passTime(10 * time.Second)
-		r.heal(0)
-		r.heal(1)
-		passTime(soon)
-		r.mustHave("a", 0)
+		advance(10 * time.Second)
+		r.clearFaults(0)
+		r.clearFaults(1)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 	})
 }
 
 func TestAUsersClientWhoseDialerHangsHasNoVoteAndHoldsNobodyUp(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		var hangs atomic.Bool
-		m := r.manager(redlock.Config{Nodes: []redlock.Node{redlock.Client(r.client(nodeAddress(0),
-			func(ctx context.Context, network, address string) (net.Conn, error) {
-				if hangs.Load() { // whatever ctx says
-					passFor(5 * time.Second)
-				}
-				return r.net.DialContext(ctx, network, address)
-			}))}})
-		r.must(m.Ping(t.Context()))
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			if hangs.Load() { // it ignores ctx
+				sleep(5 * time.Second)
+			}
+			return r.net.DialContext(ctx, network, address)
+		}
+		m := r.newManager(onClient(r.newClient(redis.Options{Dialer: dial})))
+		require.NoError(r.t, m.Ping(t.Context()))
 		hangs.Store(true)
 		r.nodes[0].Kill()
 		for range 3 {
@@ -339,12 +341,12 @@ func TestAUsersClientWhoseDialerHangsHasNoVoteAndHoldsNobodyUp(t *testing.T) {
 
 func TestAServerThatHasBecomeAReplicaDoesNotVoteThroughAUsersClient(t *testing.T) {
 	onClients(t, 3, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[0].Kill()
 		r.nodes[0].SetRole("slave")
 		r.nodes[0].Start()
 		r.nodes[1].Kill()
-		passTime(20 * time.Second)
+		advance(20 * time.Second)
 		if lock, err := r.TryLock(t.Context(), "a"); err == nil {
 			t.Errorf("won with one master and a replica of three: %v", lock)
 		}
@@ -355,18 +357,18 @@ func TestAServerThatHasBecomeAReplicaDoesNotVoteThroughAUsersClient(t *testing.T
 func TestTwoUsersClientsThatHaveComeToLeadToOneServerAreNotTwoVotes(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		var moved atomic.Bool // the name of the first server leads to the second one now
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address == nodeAddress(0) && moved.Load() {
+				address = nodeAddress(1)
+			}
+			return r.net.DialContext(ctx, network, address)
+		}
 		var nodes []redlock.Node
 		for i := range r.nodes {
-			nodes = append(nodes, redlock.Client(r.client(nodeAddress(i),
-				func(ctx context.Context, network, address string) (net.Conn, error) {
-					if address == nodeAddress(0) && moved.Load() {
-						address = nodeAddress(1)
-					}
-					return r.net.DialContext(ctx, network, address)
-				})))
+			nodes = append(nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i), Dialer: dial})))
 		}
-		mine := r.manager(redlock.Config{Nodes: nodes})
-		r.must(mine.Ping(t.Context()))
+		mine := r.newManager(redlock.Config{Nodes: nodes})
+		require.NoError(r.t, mine.Ping(t.Context()))
 		r.nodes[1].FailWith("set", "OOM command not allowed when used memory > 'maxmemory'.")
 		r.mustLock(r.Manager, "a") // on the first and the third
 		r.nodes[1].FailWith("set", "")
@@ -380,16 +382,12 @@ func TestTwoUsersClientsThatHaveComeToLeadToOneServerAreNotTwoVotes(t *testing.T
 
 func TestAUsersClientWithoutATimeoutLosesOneConnectionAtMostToASilentServer(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		client := redis.NewClient(&redis.Options{
-			Addr: nodeAddress(0), Protocol: 2, Dialer: r.net.DialContext, DisableIdentity: true, ReadTimeout: -1,
-			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-		})
-		r.clients = append(r.clients, client)
-		m := r.manager(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
-		r.must(m.Ping(t.Context()))
+		client := r.newClient(redis.Options{ReadTimeout: -1})
+		m := r.newManager(onClient(client))
+		require.NoError(t, m.Ping(t.Context()))
 		r.nodes[0].Pause()
 		_, _ = m.TryLock(t.Context(), "a")
-		passTime(time.Minute)
+		advance(time.Minute)
 		if n := client.PoolStats().TotalConns; n > 1 {
 			t.Errorf("%d connections of the pool wait for it", n)
 		}

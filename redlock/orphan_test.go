@@ -9,12 +9,9 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-// soon is when a key that nobody holds must be gone from a node that answers. The
-// TTLs of these tests are longer: no key lapses before.
-const soon = 4 * time.Second
 
 func TestACallerThatIsCancelledAfterAnyMessageLeavesNoKey(t *testing.T) {
 	t.Parallel()
@@ -39,8 +36,8 @@ func TestACallerThatIsCancelledAfterAnyMessageLeavesNoKey(t *testing.T) {
 				} else if !errors.Is(err, context.Canceled) {
 					t.Errorf("k=%d: got %v", k, err)
 				}
-				passTime(soon)
-				r.mustHave("a", 0)
+				advance(cleanupTime)
+				r.requireKeys("a", 0)
 			})
 			if !cancelled {
 				if k < 5*n {
@@ -61,8 +58,8 @@ func TestAnAcquireWhoseConnectionIsCutLeavesNoKey(t *testing.T) {
 		"request lost":               {Drop: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
-				r.connected()
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.connect()
 				for _, node := range r.nodes[:2] {
 					once := true
 					node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -77,15 +74,15 @@ func TestAnAcquireWhoseConnectionIsCutLeavesNoKey(t *testing.T) {
 				} else if !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("got %v", err)
 				}
-				passTime(2 * soon)
-				r.mustHave("a", 0)
+				advance(2 * cleanupTime)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
 }
 
 // executeLate has a node execute the next acquire only when told, however many
-// connections have come and gone since. What comes behind it there, it loses or
+// countConnections have come and gone since. What comes behind it there, it loses or
 // executes then.
 func executeLate(node *fakeredis.Node, lose bool) (now func()) {
 	until, first := make(chan struct{}), 0
@@ -105,7 +102,7 @@ func TestAnAcquireThatIsExecutedAfterItsReleaseIsReleasedAgain(t *testing.T) {
 	for _, deny := range []bool{false, true} {
 		t.Run(fmt.Sprintf("CLIENT KILL denied %v", deny), func(t *testing.T) {
 			bubble(t, 3, redlock.Config{TTL: time.Minute, NodeTimeout: time.Second / 4}, func(t *testing.T, r *rig) {
-				r.connected()
+				r.connect()
 				var execute []func()
 				for _, node := range r.nodes[:2] {
 					if deny {
@@ -116,12 +113,12 @@ func TestAnAcquireThatIsExecutedAfterItsReleaseIsReleasedAgain(t *testing.T) {
 				if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("got %v", err)
 				}
-				passTime(5 * time.Second) // the connections have been given up and remade
-				r.mustHave("a", 0)
+				advance(5 * time.Second) // the connections have been given up and remade
+				r.requireKeys("a", 0)
 				execute[0]()
 				execute[1]()
-				passTime(20 * time.Second)
-				r.mustHave("a", 0)
+				advance(20 * time.Second)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -130,15 +127,15 @@ func TestAnAcquireThatIsExecutedAfterItsReleaseIsReleasedAgain(t *testing.T) {
 func TestALateReleaseOfAFailedAttemptTakesNothingFromTheNext(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: time.Minute, NodeTimeout: time.Second / 4}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("client|kill")
-		r.connected()
+		r.connect()
 		execute := executeLate(r.nodes[0], false)
 		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}
-		passTime(5 * time.Second) // its connection has been given up, its release behind it
+		advance(5 * time.Second) // its connection has been given up, its release behind it
 		lock := r.mustLock(r.Manager, "a")
 		execute()
-		passTime(10 * time.Second)
+		advance(10 * time.Second)
 		if got := r.nodes[0].Get("a"); got != lock.Token() {
 			t.Errorf("the node has %q, not the lock's token", got)
 		}
@@ -150,17 +147,17 @@ func TestAReleaseNeverOvertakesItsAcquire(t *testing.T) {
 		"on the way": 300 * time.Millisecond, "while it connects": 400 * time.Millisecond,
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				if name == "on the way" {
-					r.connected()
+					r.connect()
 				}
 				each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(late, 0) })
-				ctx := within(t, 250*time.Millisecond)
+				ctx := withTimeout(t, 250*time.Millisecond)
 				if _, err := r.TryLock(ctx, "a", redlock.WithTTL(time.Minute)); !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Fatalf("got %v", err)
 				}
-				passTime(2 * soon)
-				r.mustHave("a", 0)
+				advance(2 * cleanupTime)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -169,16 +166,16 @@ func TestAReleaseNeverOvertakesItsAcquire(t *testing.T) {
 func TestAStoppedServerThatExecutesWhatItHasBufferedKeepsNoKey(t *testing.T) {
 	for _, stopped := range []time.Duration{100 * time.Millisecond, 900 * time.Millisecond, 5 * time.Second, time.Minute} {
 		t.Run(stopped.String(), func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
-				r.connected()
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.connect()
 				each(r.nodes[:2], (*fakeredis.Node).Pause)
 				if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("got %v", err)
 				}
-				passTime(stopped)
+				advance(stopped)
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
-				passTime(soon)
-				r.mustHave("a", 0)
+				advance(cleanupTime)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -187,15 +184,15 @@ func TestAStoppedServerThatExecutesWhatItHasBufferedKeepsNoKey(t *testing.T) {
 func TestUnlockReachesNodesThatDidNotAnswerTheAcquire(t *testing.T) {
 	for _, pause := range []time.Duration{100 * time.Millisecond, 3 * time.Second} { // its connection lives, or not
 		t.Run(pause.String(), func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
-				r.connected()
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.connect()
 				r.nodes[2].Pause()
 				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
-				passTime(pause)
+				advance(pause)
 				r.mustUnlock(lock)
 				r.nodes[2].Resume()
-				passTime(soon)
-				r.mustHave("a", 0)
+				advance(cleanupTime)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -203,7 +200,7 @@ func TestUnlockReachesNodesThatDidNotAnswerTheAcquire(t *testing.T) {
 
 func TestAReleaseThatIsLostIsAskedForAgain(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		first := r.nodes[0].Conns()[0]
 		r.nodes[0].SetDelay(time.Millisecond, 0) // so that the last release arrives after the call has returned
 		r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -214,22 +211,22 @@ func TestAReleaseThatIsLostIsAskedForAgain(t *testing.T) {
 		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}
-		r.mustHave("a", 1)
-		passTime(2 * soon)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 1)
+		advance(2 * cleanupTime)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestACancelledCallWithAGivenTokenLeavesNoKeyAndCanBeRepeated(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		r.connected()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(20*time.Millisecond, 20*time.Millisecond) })
-		_, err := r.TryLock(within(t, 10*time.Millisecond), "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
+		_, err := r.TryLock(withTimeout(t, 10*time.Millisecond), "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
 		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
-		passTime(soon)
-		r.mustHave("a", 0)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); err != nil {
 			t.Errorf("again: got %v", err)
 		}
@@ -239,7 +236,7 @@ func TestACancelledCallWithAGivenTokenLeavesNoKeyAndCanBeRepeated(t *testing.T) 
 func TestLockWithAGivenTokenWaitsForASlowFirstConnection(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(50*time.Millisecond, 50*time.Millisecond) })
-		lock, err := r.Lock(within(t, 5*time.Second), "a", redlock.WithToken("mine"))
+		lock, err := r.Lock(withTimeout(t, 5*time.Second), "a", redlock.WithToken("mine"))
 		if err != nil {
 			t.Fatalf("got %v", err)
 		}
@@ -256,38 +253,38 @@ func TestAFailedTryForgetsNothingThatAnEarlierUseOfItsTokenHasLeft(t *testing.T)
 		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Hour))
 		refuse("LOADING Redis is loading the dataset in memory")
 		r.mustUnlock(first)
-		r.mustLock(r.manager(redlock.Config{}), "a", redlock.WithTTL(time.Minute))
+		r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Minute))
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)); err == nil {
 			t.Fatal("somebody else has it")
 		}
-		passTime(10 * time.Second)
+		advance(10 * time.Second)
 		refuse("")
-		passTime(10 * time.Second)
-		r.mustHave("a", 2)
+		advance(10 * time.Second)
+		r.requireKeys("a", 2)
 	})
 }
 
 func TestCloseDoesNotWaitForATokenThatWasUsedTwiceWhereOldConnectionsStay(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[2].Deny("client|kill")
-		r.connected()
+		r.connect()
 		r.nodes[2].Pause()
 		r.mustUnlock(r.mustLock(r.Manager, "b"))
-		passTime(6 * time.Second) // the connection is given up
+		advance(6 * time.Second) // the connection is given up
 		r.nodes[2].Resume()
-		passTime(2 * time.Second)
-		r.connected()
-		passTime(12 * time.Second) // what was sent on it has expired
+		advance(2 * time.Second)
+		r.connect()
+		advance(12 * time.Second) // what was sent on it has expired
 		r.nodes[2].SetDelay(5*time.Millisecond, 5*time.Millisecond)
 		for range 2 {
 			r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute)))
 		}
-		r.must(r.Close(t.Context()))
+		require.NoError(t, r.Close(t.Context()))
 	})
 }
 
 func TestANodeThatComesBackGetsHundredsOfOwedReleasesAtOnce(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		for i := range 300 {
 			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithTTL(time.Hour))
 		}
@@ -296,7 +293,7 @@ func TestANodeThatComesBackGetsHundredsOfOwedReleasesAtOnce(t *testing.T) {
 			_ = lock.Unlock(t.Context())
 		}
 		r.nodes[0].Start()
-		passTime(2 * time.Second) // go-redis caches dial errors for a second, and the next probe follows within one
+		advance(2 * time.Second) // go-redis caches dial errors for a second, and the next probe follows within one
 		if left := len(r.nodes[0].Keys()); left > 0 {
 			t.Errorf("%d keys are left", left)
 		}

@@ -15,11 +15,12 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // refuseQueues answers every command that names a queue with an error.
-func (r *rig) refuseQueues(refusal string) {
+func refuseQueues(r *rig, refusal string) {
 	each(r.nodes, func(n *fakeredis.Node) {
 		n.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if slices.ContainsFunc(c.Args, func(arg string) bool { return strings.Contains(arg, "}:queue:") }) {
@@ -31,9 +32,9 @@ func (r *rig) refuseQueues(refusal string) {
 }
 
 var refusals = map[string]func(*rig){
-	"keys":     func(r *rig) { r.refuseQueues("NOPERM this user has no permissions to access one of the keys") },
-	"proxy":    func(r *rig) { r.refuseQueues("CROSSSLOT Keys in request don't hash to the same slot") },
-	"unusual":  func(r *rig) { r.refuseQueues("ERR not supported") },
+	"keys":     func(r *rig) { refuseQueues(r, "NOPERM this user has no permissions to access one of the keys") },
+	"proxy":    func(r *rig) { refuseQueues(r, "CROSSSLOT Keys in request don't hash to the same slot") },
+	"unusual":  func(r *rig) { refuseQueues(r, "ERR not supported") },
 	"commands": func(r *rig) { each(r.nodes, func(n *fakeredis.Node) { n.Deny("zrem") }) },
 }
 
@@ -41,13 +42,13 @@ var refusals = map[string]func(*rig){
 func TestFallback_Notifies(t *testing.T) {
 	for name, opts := range map[string][]redlock.LockOption{"lock": nil, "permit": {redlock.WithPermits(1)}} {
 		t.Run(name, func(t *testing.T) {
-			inEach(t, 3, rarely, refusals, func(_ *testing.T, r *rig, refuse func(*rig)) {
-				r.slowDown()
+			forEachCase(t, 3, rarePolling, refusals, func(_ *testing.T, r *rig, refuse func(*rig)) {
+				r.setRoundTrip(rtt)
 				refuse(r)
 				held := r.mustLock(r.Manager, "a", opts...)
-				next := r.enqueue(1, opts...)[0]
-				passTime(2 * time.Second)
-				r.handOver(held, next, 2*trip)
+				next := enqueue(r, 1, opts...)[0]
+				advance(2 * time.Second)
+				handOver(r, held, next, 2*rtt)
 			})
 		})
 	}
@@ -55,15 +56,15 @@ func TestFallback_Notifies(t *testing.T) {
 
 // A refusal is logged once, and the queue is used once it is allowed.
 func TestFallback_Recovers(t *testing.T) {
-	bubble(t, 1, rarely, func(t *testing.T, r *rig) {
+	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		var log strings.Builder
-		m := r.manager(rarely, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		m := r.newManager(rarePolling, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		refusals["keys"](r)
 		r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
 		go func() { _, _ = m.Lock(t.Context(), "a") }()
-		passTime(time.Minute)
-		r.heal(0)
-		passTime(32 * time.Second)
+		advance(time.Minute)
+		r.clearFaults(0)
+		advance(32 * time.Second)
 		if state, err := r.Inspect(t.Context(), "a"); state.Waiting != 1 {
 			t.Errorf("Inspect = %v, %v; want a waiter", state, err)
 		}
@@ -77,16 +78,16 @@ func TestFallback_Recovers(t *testing.T) {
 func TestFallback_NoStarvation(t *testing.T) {
 	for name, opts := range map[string][]redlock.LockOption{"lock": nil, "permits": {redlock.WithPermits(2)}} {
 		t.Run(name, func(t *testing.T) {
-			inEach(t, 3, redlock.Config{}, refusals, func(t *testing.T, r *rig, refuse func(*rig)) {
-				r.setRoundTrip(trip / 4)
+			forEachCase(t, 3, redlock.Config{}, refusals, func(t *testing.T, r *rig, refuse func(*rig)) {
+				r.setRoundTrip(rtt / 4)
 				refuse(r)
 				c := &contest{r: r, hold: 20 * time.Millisecond}
-				ctx := within(t, 6*time.Second)
+				ctx := withTimeout(t, 6*time.Second)
 				for range 4 {
 					c.loop(ctx, r.Manager, opts...)
 				}
-				near := c.loop(ctx, r.process(redlock.Config{}).Manager, opts...)
-				p := r.process(redlock.Config{})
+				near := c.loop(ctx, r.newProcess(redlock.Config{}).Manager, opts...)
+				p := r.newProcess(redlock.Config{})
 				p.setDistance(4 * time.Millisecond)
 				far := c.loop(ctx, p.Manager, opts...)
 				c.loops.Wait()
@@ -105,10 +106,10 @@ type outsider struct {
 	turns  atomic.Int64
 }
 
-func (r *rig) outsider(distance, hold time.Duration) *outsider {
+func newOutsider(r *rig, distance, hold time.Duration) *outsider {
 	host := r.net.NewHost()
 	host.Path(r.nodes[0]).SetDelay(distance/2, distance/2)
-	return &outsider{client: r.client(nodeAddress(0), host.DialContext), hold: hold}
+	return &outsider{client: r.newClient(redis.Options{Dialer: host.DialContext}), hold: hold}
 }
 
 // try holds the lock once if it is free.
@@ -118,7 +119,7 @@ func (o *outsider) try(token string) bool {
 		return false
 	}
 	o.turns.Add(1)
-	passFor(o.hold)
+	sleep(o.hold)
 	o.client.Del(ctx, "a")
 	return true
 }
@@ -127,9 +128,9 @@ func (o *outsider) try(token string) bool {
 func (o *outsider) poll(ctx context.Context, rest time.Duration) {
 	for ctx.Err() == nil {
 		if o.try(rand.Text()) {
-			passFor(rest)
+			sleep(rest)
 		} else {
-			passFor(50*time.Millisecond + mathrand.N(200*time.Millisecond))
+			sleep(50*time.Millisecond + mathrand.N(200*time.Millisecond))
 		}
 	}
 }
@@ -139,13 +140,13 @@ func TestOutsider_Subscriber(t *testing.T) {
 	for _, processes := range []int{1, 4} {
 		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 			c := &contest{r: r, hold: 20 * time.Millisecond}
-			ctx := within(t, 10*time.Second)
+			ctx := withTimeout(t, 10*time.Second)
 			for range processes {
-				m := r.process(redlock.Config{}).Manager
+				m := r.newProcess(redlock.Config{}).Manager
 				c.loop(ctx, m)
 				c.loop(ctx, m)
 			}
-			old := r.outsider(20*time.Millisecond, c.hold)
+			old := newOutsider(r, 20*time.Millisecond, c.hold)
 			releases := old.client.Subscribe(ctx, "redlock:released:0:a")
 			defer releases.Close()
 			for ctx.Err() == nil {
@@ -165,12 +166,12 @@ func TestOutsider_Subscriber(t *testing.T) {
 func TestOutsider_Poller(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := &contest{r: r, hold: 50 * time.Millisecond}
-		ctx := within(t, 20*time.Second)
-		poller := r.outsider(trip, c.hold)
+		ctx := withTimeout(t, 20*time.Second)
+		poller := newOutsider(r, rtt, c.hold)
 		c.loops.Go(func() { poller.poll(ctx, 300*time.Millisecond) })
-		passTime(10 * trip)
+		advance(10 * rtt)
 		for range 3 {
-			c.loop(ctx, r.process(redlock.Config{}).Manager)
+			c.loop(ctx, r.newProcess(redlock.Config{}).Manager)
 		}
 		c.loops.Wait()
 		if poller.turns.Load() < 4 || c.turns.Load() < 250 {
@@ -186,11 +187,11 @@ func TestOutsider_SilentHolder(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			r.outsider(trip/2, 20*time.Millisecond).poll(ctx, 0)
+			newOutsider(r, rtt/2, 20*time.Millisecond).poll(ctx, 0)
 		}()
 		for range 5 {
-			passTime(2 * time.Second)
-			r.must(r.Do(t.Context(), "a", noWork, redlock.WithWait(4*time.Second)))
+			advance(2 * time.Second)
+			require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(4*time.Second)))
 		}
 		stop()
 		<-done
@@ -199,26 +200,28 @@ func TestOutsider_SilentHolder(t *testing.T) {
 
 // Repeated offers and local releases do not prolong a pause.
 func TestOutsider_PauseEnds(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *contest){
+	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *contest){
 		"impatient process": func(ctx context.Context, r *rig, c *contest) {
-			c.loop(ctx, r.manager(redlock.Config{}), redlock.WithWait(100*time.Millisecond))
+			c.loop(ctx, r.newManager(redlock.Config{}), redlock.WithWait(100*time.Millisecond))
 		},
 		"local TryLock": func(ctx context.Context, r *rig, c *contest) {
 			c.loops.Go(func() {
-				for ; ctx.Err() == nil; passFor(100 * time.Millisecond) {
+				for ; ctx.Err() == nil; sleep(100 * time.Millisecond) {
 					if lock, err := r.TryLock(ctx, "a"); err == nil {
-						r.must(lock.Unlock(context.Background()))
+						if err := lock.Unlock(context.Background()); err != nil {
+							t.Errorf("Unlock = %v, want nil", err)
+						}
 					}
 				}
 			})
 		},
 	}, func(t *testing.T, r *rig, disturb func(context.Context, *rig, *contest)) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		r.nodes[0].Set("a", "another library's", 500*time.Millisecond)
 		c := &contest{r: r, hold: 20 * time.Millisecond}
-		ctx := within(t, 10*time.Second)
+		ctx := withTimeout(t, 10*time.Second)
 		c.loop(ctx, r.Manager)
-		passTime(100 * time.Millisecond)
+		advance(100 * time.Millisecond)
 		disturb(ctx, r, c)
 		c.loops.Wait()
 		if turns := c.turns.Load(); turns < 300 {
@@ -230,10 +233,10 @@ func TestOutsider_PauseEnds(t *testing.T) {
 // A holder with a token of its own choice is not taken for another library.
 func TestOutsider_GivenToken(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		held := r.mustLock(r.manager(redlock.Config{}), "a", jobToken)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
 		c := &contest{r: r, hold: 10 * time.Millisecond}
-		c.loop(within(t, 5*time.Second), r.Manager)
-		passTime(time.Second)
+		c.loop(withTimeout(t, 5*time.Second), r.Manager)
+		advance(time.Second)
 		r.mustUnlock(held)
 		c.loops.Wait()
 		if turns := c.turns.Load(); turns < 399 {

@@ -12,52 +12,9 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-// A process is a manager on its own host.
-type process struct {
-	*redlock.Manager
-	owner string
-	paths []*fakeredis.Path
-}
-
-func (r *rig) process(cfg redlock.Config) *process {
-	host := r.net.NewHost()
-	p := &process{owner: cfg.Owner}
-	for i, n := range r.nodes {
-		p.paths = append(p.paths, host.Path(n))
-		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprint("10.0.0.", i+1), Dialer: host.DialContext})
-	}
-	p.Manager = r.manager(cfg)
-	r.t.Cleanup(func() {
-		for _, path := range p.paths {
-			path.Stall(false)
-			path.Reject(false)
-		}
-	})
-	return p
-}
-
-// kill resets the connections of p, as the end of its process does.
-func (p *process) kill() {
-	for _, path := range p.paths {
-		path.Reject(true)
-	}
-}
-
-// freeze leaves the connections of p open and silent, as SIGSTOP does.
-func (p *process) freeze() {
-	for _, path := range p.paths {
-		path.Stall(true)
-	}
-}
-
-func (p *process) setDistance(roundTrip time.Duration) {
-	for _, path := range p.paths {
-		path.SetDelay(roundTrip/2, roundTrip/2)
-	}
-}
 
 // A queued is a process that waits for "a".
 type queued struct {
@@ -67,33 +24,35 @@ type queued struct {
 }
 
 // enqueue starts n waiting processes, one after the other.
-func (r *rig) enqueue(n int, opts ...redlock.LockOption) []queued {
+func enqueue(r *rig, n int, opts ...redlock.LockOption) []queued {
 	var all []queued
 	for i := range n {
-		cfg := rarely
+		cfg := rarePolling
 		cfg.Owner = fmt.Sprint("waiter-", i)
 		ctx, cancel := context.WithCancel(r.t.Context())
-		q := queued{r.process(cfg), cancel, make(chan *redlock.Lock, 1)}
+		q := queued{r.newProcess(cfg), cancel, make(chan *redlock.Lock, 1)}
 		go func() {
 			if lock, err := q.Lock(ctx, "a", opts...); err == nil {
 				q.won <- lock
 			}
 		}()
-		passTime(10 * trip)
+		advance(10 * rtt)
 		all = append(all, q)
 	}
 	return all
 }
 
+type acquirer = func(*rig, ...redlock.LockOption) *redlock.Lock
+
 // holders are the ways in which a process can have come to hold "a".
-var holders = map[string]func(*rig, ...redlock.LockOption) *redlock.Lock{
+var holders = map[string]acquirer{
 	"uncontended holder": func(r *rig, opts ...redlock.LockOption) *redlock.Lock {
 		return r.mustLock(r.Manager, "a", opts...)
 	},
 	"holder from the queue": func(r *rig, opts ...redlock.LockOption) *redlock.Lock {
-		first := r.mustLock(r.manager(rarely), "a", opts...)
-		next := r.enqueue(1, opts...)[0]
-		r.must(first.Unlock(r.t.Context()))
+		first := r.mustLock(r.newManager(rarePolling), "a", opts...)
+		next := enqueue(r, 1, opts...)[0]
+		require.NoError(r.t, first.Unlock(r.t.Context()))
 		return <-next.won
 	},
 }
@@ -104,8 +63,8 @@ func behindEachHolder(t *testing.T, f func(t *testing.T, r *rig, held *redlock.L
 		"lock": {redlock.WithTTL(time.Hour)}, "permit": {redlock.WithTTL(time.Hour), redlock.WithPermits(1)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inEach(t, 5, rarely, holders, func(t *testing.T, r *rig, hold func(*rig, ...redlock.LockOption) *redlock.Lock) {
-				r.slowDown()
+			forEachCase(t, 5, rarePolling, holders, func(t *testing.T, r *rig, hold acquirer) {
+				r.setRoundTrip(rtt)
 				f(t, r, hold(r, opts...), opts)
 			})
 		})
@@ -113,14 +72,14 @@ func behindEachHolder(t *testing.T, f func(t *testing.T, r *rig, held *redlock.L
 }
 
 // handOver releases held, and returns the lock of next if that gets it in time.
-func (r *rig) handOver(held *redlock.Lock, next queued, limit time.Duration) *redlock.Lock {
+func handOver(r *rig, held *redlock.Lock, next queued, limit time.Duration) *redlock.Lock {
 	r.t.Helper()
-	passTime(5 * trip) // the last handoff may have caused polls
+	advance(5 * rtt) // the last handoff may have caused polls
 	go func() { _ = held.Unlock(context.Background()) }()
-	return r.await(next, limit)
+	return requireTurn(r, next, limit)
 }
 
-func (r *rig) await(next queued, limit time.Duration) *redlock.Lock {
+func requireTurn(r *rig, next queued, limit time.Duration) *redlock.Lock {
 	r.t.Helper()
 	select {
 	case lock := <-next.won:
@@ -134,34 +93,34 @@ func (r *rig) await(next queued, limit time.Duration) *redlock.Lock {
 // handOverTime is what a handoff may take: two round trips, and one for a poll that is in flight.
 // A permit is offered only once its release is confirmed, and its poll includes a survey.
 func handOverTime(opts []redlock.LockOption) time.Duration {
-	return time.Duration(1+2*len(opts)) * trip
+	return time.Duration(1+2*len(opts)) * rtt
 }
 
 // Processes are served in the order of their arrival, each without delay.
 func TestQueue_Order(t *testing.T) {
 	behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
-		for _, next := range r.enqueue(12, opts...) {
-			passTime(300 * time.Millisecond) // some poll meanwhile
-			held = r.handOver(held, next, handOverTime(opts))
+		for _, next := range enqueue(r, 12, opts...) {
+			advance(300 * time.Millisecond) // some poll meanwhile
+			held = handOver(r, held, next, handOverTime(opts))
 		}
 	})
 }
 
 // The offer of a permit may be slower than the notification of its release. The order holds.
 func TestQueue_LateOffer(t *testing.T) {
-	bubble(t, 1, rarely, func(_ *testing.T, r *rig) {
-		r.slowDown()
+	bubble(t, 1, rarePolling, func(_ *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
 		permit := redlock.WithPermits(1)
-		holder := r.process(rarely)
+		holder := r.newProcess(rarePolling)
 		held := r.mustLock(holder.Manager, "a", permit)
-		all := r.enqueue(3, permit)
-		holder.setDistance(20 * trip)
-		all[1].setDistance(10 * trip)
+		all := enqueue(r, 3, permit)
+		holder.setDistance(20 * rtt)
+		all[1].setDistance(10 * rtt)
 		for _, next := range all {
 			go func(held *redlock.Lock) { _ = held.Unlock(context.Background()) }(held)
-			held = r.await(next, time.Second)
+			held = requireTurn(r, next, time.Second)
 			if next.process == all[0].process {
-				passTime(33 * trip) // by now the second would have lost to a late offer, and not yet rejoined
+				advance(33 * rtt) // by now the second would have lost to a late offer, and not yet rejoined
 			}
 		}
 	})
@@ -176,13 +135,13 @@ func TestQueue_GoneWaiters(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
-				all := r.enqueue(12, opts...)
+				all := enqueue(r, 12, opts...)
 				for _, q := range all[:10] {
 					fate(q)
 				}
-				passTime(5 * trip)
-				held = r.handOver(held, all[10], handOverTime(opts)+trip)
-				r.handOver(held, all[11], handOverTime(opts))
+				advance(5 * rtt)
+				held = handOver(r, held, all[10], handOverTime(opts)+rtt)
+				handOver(r, held, all[11], handOverTime(opts))
 			})
 		})
 	}
@@ -190,15 +149,15 @@ func TestQueue_GoneWaiters(t *testing.T) {
 
 // A waiter that gives up while the lock is on its way to it passes it on.
 func TestQueue_CanceledAtTurn(t *testing.T) {
-	for delay := time.Duration(0); delay < 3*trip; delay += trip / 4 {
+	for delay := time.Duration(0); delay < 3*rtt; delay += rtt / 4 {
 		behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
-			all := r.enqueue(2, opts...)
+			all := enqueue(r, 2, opts...)
 			go func() { _ = held.Unlock(context.Background()) }()
-			passTime(delay)
+			advance(delay)
 			all[0].cancel()
-			passTime(1)
+			advance(1)
 			if len(all[0].won) == 0 {
-				r.await(all[1], 4*trip)
+				requireTurn(r, all[1], 4*rtt)
 			}
 		})
 	}
@@ -208,7 +167,7 @@ func TestQueue_CanceledAtTurn(t *testing.T) {
 func TestQueue_FrozenWaiters(t *testing.T) {
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		var live []queued
-		for i, q := range r.enqueue(30, opts...) {
+		for i, q := range enqueue(r, 30, opts...) {
 			if i%6 == 5 {
 				live = append(live, q)
 			} else {
@@ -217,7 +176,7 @@ func TestQueue_FrozenWaiters(t *testing.T) {
 		}
 		start := time.Now()
 		for _, next := range live {
-			held = r.handOver(held, next, 1500*time.Millisecond-time.Since(start))
+			held = handOver(r, held, next, 1500*time.Millisecond-time.Since(start))
 		}
 	})
 }
@@ -225,14 +184,14 @@ func TestQueue_FrozenWaiters(t *testing.T) {
 // A frozen waiter is also removed if every other caller gives up before its first poll.
 func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
-		r.enqueue(1, opts...)[0].freeze()
-		m := r.manager(rarely)
+		enqueue(r, 1, opts...)[0].freeze()
+		m := r.newManager(rarePolling)
 		try := func() error {
 			_, err := m.Lock(t.Context(), "a", append(opts, redlock.WithWait(50*time.Millisecond))...)
 			return err
 		}
 		_ = try() // the manager learns of the waiter
-		r.must(held.Unlock(t.Context()))
+		require.NoError(t, held.Unlock(t.Context()))
 		for start := time.Now(); try() != nil; {
 			if time.Since(start) > 1500*time.Millisecond {
 				t.Fatal("the lock stays unused")
@@ -243,21 +202,21 @@ func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 
 // If the offer that follows a reset has no effect either, the next reset does not wait for a periodic poll.
 func TestQueue_OfferLostAfterReset(t *testing.T) {
-	bubble(t, 1, rarely, func(t *testing.T, r *rig) {
+	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		n := r.nodes[0]
 		held := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
-		r.enqueue(1)[0].freeze()
+		enqueue(r, 1)[0].freeze()
 		queue := queueKeys(n)[0]
 		frozen := strings.Fields(n.Do("ZRANGE", queue, "0", "0"))[2]
-		live := r.enqueue(1)[0]
+		live := enqueue(r, 1)[0]
 		r.mustUnlock(held)
-		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); passTime(time.Millisecond) {
+		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); advance(time.Millisecond) {
 			if time.Since(start) > 1500*time.Millisecond {
 				t.Fatal("the queue was not reset")
 			}
 		}
 		n.Do("ZADD", queue, "1", frozen) // it has rejoined, and misses its offer
-		r.await(live, 300*time.Millisecond)
+		requireTurn(r, live, 300*time.Millisecond)
 	})
 }
 
@@ -269,7 +228,7 @@ func TestQueue_Loss(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
-				all := r.enqueue(4, opts...)
+				all := enqueue(r, 4, opts...)
 				each(r.nodes, fault)
 				anyone := queued{won: make(chan *redlock.Lock, len(all))}
 				for _, q := range all {
@@ -282,7 +241,7 @@ func TestQueue_Loss(t *testing.T) {
 					}()
 				}
 				for range all {
-					held = r.handOver(held, anyone, 1500*time.Millisecond)
+					held = handOver(r, held, anyone, 1500*time.Millisecond)
 				}
 			})
 		})
@@ -296,12 +255,12 @@ func TestQueue_FailedMinority(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
-				all := r.enqueue(3, opts...)
+				all := enqueue(r, 3, opts...)
 				each(r.nodes[:2], fault)
-				all = append(all, r.enqueue(3, opts...)...)
-				passTime(3 * time.Second) // for everyone to subscribe on a restarted node
+				all = append(all, enqueue(r, 3, opts...)...)
+				advance(3 * time.Second) // for everyone to subscribe on a restarted node
 				for _, next := range all {
-					held = r.handOver(held, next, handOverTime(opts))
+					held = handOver(r, held, next, handOverTime(opts))
 				}
 			})
 		})
@@ -315,7 +274,7 @@ func queueKeys(n *fakeredis.Node) []string {
 // An uncontended lock or permit creates no queue, nor do short holds within one manager.
 func TestQueue_Uncontended(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			if slices.Contains(c.Args, "join") || c.Name == "SUBSCRIBE" {
 				t.Errorf("got %s %q", c.Name, c.Args)
@@ -326,13 +285,17 @@ func TestQueue_Uncontended(t *testing.T) {
 		for range 8 {
 			callers.Go(func() {
 				for range 5 {
-					r.must(r.Do(t.Context(), "a", noWork))
-					r.must(r.Do(t.Context(), "b", noWork, redlock.WithPermits(8)))
+					if err := r.Do(t.Context(), "a", noWork); err != nil {
+						t.Errorf("Do = %v, want nil", err)
+					}
+					if err := r.Do(t.Context(), "b", noWork, redlock.WithPermits(8)); err != nil {
+						t.Errorf("Do with a permit = %v, want nil", err)
+					}
 				}
 			})
 		}
 		callers.Wait()
-		passTime(5 * trip)
+		advance(5 * rtt)
 		if keys := r.nodes[0].Keys(); len(keys) > 0 {
 			t.Errorf("keys = %q, want none", keys)
 		}
@@ -348,13 +311,13 @@ func TestQueue_Cleanup(t *testing.T) {
 				t.Errorf("queues = %q, want %d", keys, want)
 			}
 		}
-		r.mustUnlock(r.handOver(held, r.enqueue(1, opts...)[0], time.Second))
-		passTime(5 * trip)
+		r.mustUnlock(handOver(r, held, enqueue(r, 1, opts...)[0], time.Second))
+		advance(5 * rtt)
 		wantQueues(0)
 		r.mustLock(r.Manager, "a", opts...)
-		r.enqueue(1, opts...)[0].kill()
+		enqueue(r, 1, opts...)[0].kill()
 		wantQueues(1)
-		passTime(10 * time.Second)
+		advance(10 * time.Second)
 		wantQueues(0)
 	})
 }
@@ -363,28 +326,28 @@ func TestQueue_Cleanup(t *testing.T) {
 func TestQueue_HolderEnds(t *testing.T) {
 	const ttl = 600 * time.Millisecond
 	type ending = func(r *rig, holder queued, held *redlock.Lock) (limit time.Duration)
-	inEach(t, 3, rarely, map[string]ending{
-		"killed":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.kill(); return ttl + 3*trip },
+	forEachCase(t, 3, rarePolling, map[string]ending{
+		"killed":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.kill(); return ttl + 3*rtt },
 		"frozen":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.freeze(); return ttl + 200*time.Millisecond },
-		"expired": func(*rig, queued, *redlock.Lock) time.Duration { return ttl + 3*trip },
+		"expired": func(*rig, queued, *redlock.Lock) time.Duration { return ttl + 3*rtt },
 		"forced": func(r *rig, _ queued, _ *redlock.Lock) time.Duration {
-			r.must(r.ForceUnlock(r.t.Context(), "a"))
-			return trip
+			require.NoError(t, r.ForceUnlock(r.t.Context(), "a"))
+			return rtt
 		},
 		"resumed": func(r *rig, _ queued, held *redlock.Lock) time.Duration {
-			r.must(held.Detach())
+			require.NoError(t, held.Detach())
 			resumed, err := r.Resume(r.t.Context(), "a", held.Token())
-			r.must(err)
-			passTime(10 * trip)
-			r.must(resumed.Unlock(r.t.Context()))
-			return trip
+			require.NoError(t, err)
+			advance(10 * rtt)
+			require.NoError(t, resumed.Unlock(r.t.Context()))
+			return rtt
 		},
 	}, func(_ *testing.T, r *rig, end ending) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		first := r.mustLock(r.Manager, "a", redlock.WithTTL(ttl))
-		all := r.enqueue(3, redlock.WithTTL(ttl))
-		held := r.handOver(first, all[0], 2*trip)
-		r.await(all[1], end(r, all[0], held))
+		all := enqueue(r, 3, redlock.WithTTL(ttl))
+		held := handOver(r, first, all[0], 2*rtt)
+		requireTurn(r, all[1], end(r, all[0], held))
 	})
 }
 
@@ -411,8 +374,10 @@ func (c *contest) loop(ctx context.Context, m *redlock.Manager, opts ...redlock.
 			if err == nil {
 				c.turns.Add(1)
 				own.Add(1)
-				passFor(c.hold)
-				c.r.must(lock.Unlock(context.Background()))
+				sleep(c.hold)
+				if err := lock.Unlock(context.Background()); err != nil {
+					c.r.t.Errorf("Unlock = %v, want nil", err)
+				}
 			}
 		}
 	})
@@ -425,20 +390,20 @@ func TestQueue_Cost(t *testing.T) {
 		t.Run(fmt.Sprint(processes), func(t *testing.T) {
 			t.Parallel()
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				r.setRoundTrip(trip / 2)
-				r.nodes[0].SetJitter(trip / 4)
+				r.setRoundTrip(rtt / 2)
+				r.nodes[0].SetJitter(rtt / 4)
 				c := &contest{r: r, hold: 2 * time.Millisecond}
-				ctx := within(t, 2*time.Second)
+				ctx := withTimeout(t, 2*time.Second)
 				for i := range processes {
-					p := r.process(redlock.Config{})
+					p := r.newProcess(redlock.Config{})
 					p.setDistance(time.Duration(i%2) * 4 * time.Millisecond)
 					c.loop(ctx, p.Manager)
 				}
-				passTime(time.Second)
+				advance(time.Second)
 				c.mostPassed.Store(0)
-				requests, turns := r.load(), c.turns.Load()
+				requests, turns := r.commandCount(), c.turns.Load()
 				c.loops.Wait()
-				requests, turns = r.load()-requests, c.turns.Load()-turns
+				requests, turns = r.commandCount()-requests, c.turns.Load()-turns
 				if perTurn := float64(requests) / float64(turns); perTurn > 8 || turns < 90 {
 					t.Errorf("%d turns took %.1f requests each", turns, perTurn)
 				}
@@ -453,15 +418,15 @@ func TestQueue_Cost(t *testing.T) {
 // A manager whose callers all give up before their turn keeps its place for the later ones.
 func TestQueue_ImpatientCallers(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		c := &contest{r: r, hold: 50 * time.Millisecond}
-		ctx := within(t, 3*time.Second)
+		ctx := withTimeout(t, 3*time.Second)
 		for range 5 {
-			c.loop(ctx, r.process(redlock.Config{}).Manager)
+			c.loop(ctx, r.newProcess(redlock.Config{}).Manager)
 		}
 		var own []*atomic.Int64
 		for range 10 {
-			passTime(10 * time.Millisecond)
+			advance(10 * time.Millisecond)
 			own = append(own, c.loop(ctx, r.Manager, redlock.WithWait(100*time.Millisecond)))
 		}
 		c.loops.Wait()
@@ -475,24 +440,24 @@ func TestQueue_ImpatientCallers(t *testing.T) {
 
 // A caller that waits behind its own manager's holder is not overtaken by a later process.
 func TestQueue_LocalWaiter(t *testing.T) {
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-		r.slowDown()
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
-		early := r.enqueue(1)[0]
-		local := r.waitFor(r.Manager, "a")
-		settled()
-		late := r.enqueue(1)[0]
-		r.must(r.handOver(held, early, 2*trip).Unlock(t.Context()))
-		r.handOver(<-local, late, 2*trip)
+		early := enqueue(r, 1)[0]
+		local := r.lockAsync(r.Manager, "a")
+		settleWaiters()
+		late := enqueue(r, 1)[0]
+		require.NoError(t, handOver(r, held, early, 2*rtt).Unlock(t.Context()))
+		handOver(r, <-local, late, 2*rtt)
 	})
 }
 
 // TryLock takes a free lock although others wait, unless it is told not to.
 func TestTryLock_Barging(t *testing.T) {
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-		r.slowDown()
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
-		r.enqueue(1)[0].freeze()
+		enqueue(r, 1)[0].freeze()
 		r.mustUnlock(held)
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithoutBarging()); !errors.Is(err, redlock.ErrTaken) {
 			t.Errorf("WithoutBarging: got %v", err)
@@ -505,10 +470,10 @@ func TestTryLock_Barging(t *testing.T) {
 // Inspect lists the live waiters in order, without the holder.
 func TestInspect_Waiters(t *testing.T) {
 	behindEachHolder(t, func(t *testing.T, r *rig, _ *redlock.Lock, opts []redlock.LockOption) {
-		all := r.enqueue(4, opts...)
+		all := enqueue(r, 4, opts...)
 		all[0].cancel()
 		all[2].kill()
-		passTime(5 * trip)
+		advance(5 * rtt)
 		state, err := r.Inspect(t.Context(), "a")
 		if want := []string{"waiter-1", "waiter-3"}; err != nil || state.Waiting != 2 || !slices.Equal(state.Waiters, want) {
 			t.Errorf("Inspect = %+v, %v; want the waiters %q", state, err, want)
@@ -518,17 +483,17 @@ func TestInspect_Waiters(t *testing.T) {
 
 // A queue that is too long for one reply is counted in full.
 func TestInspect_ManyWaiters(t *testing.T) {
-	bubble(t, 1, rarely, func(t *testing.T, r *rig) {
-		cfg := rarely
+	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
+		cfg := rarePolling
 		cfg.Owner = strings.Repeat("x", 256)
-		m := r.manager(cfg)
+		m := r.newManager(cfg)
 		for range 200 {
 			r.mustLock(r.Manager, "a", redlock.WithPermits(200))
 		}
 		for range 200 {
 			go func() { _, _ = m.Lock(t.Context(), "a", redlock.WithPermits(200)) }()
 		}
-		settled()
+		settleWaiters()
 		state, err := r.Inspect(t.Context(), "a")
 		if err != nil || state.Waiting != 200 || len(state.Waiters) < 50 {
 			t.Errorf("Inspect lists %d of %d waiters, with the error %v", len(state.Waiters), state.Waiting, err)

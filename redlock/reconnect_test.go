@@ -11,19 +11,17 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// useClient gives the rig a manager on one client with the given options.
-func useClient(r *rig, o redis.Options) *redis.Client {
-	o.Addr, o.Protocol, o.DisableIdentity, o.Dialer = "10.0.0.1:6379", 2, true, r.net.DialContext
-	o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-	c := redis.NewClient(&o)
-	r.clients = append(r.clients, c)
-	r.Manager = r.manager(redlock.Config{Nodes: []redlock.Node{redlock.Client(c)}})
-	return c
+// useClient replaces the rig's manager with one on a client for the first node.
+func useClient(r *rig, options redis.Options) *redis.Client {
+	client := r.newClient(options)
+	r.Manager = r.newManager(onClient(client))
+	return client
 }
 
 // fillPool leaves n idle connections in the client's pipeline pool.
@@ -36,17 +34,15 @@ func fillPool(r *rig, c *redis.Client, n int) {
 	wg.Wait()
 }
 
-// mustKeepNextUser checks that the token's next user still excludes others after the wait.
-func mustKeepNextUser(t *testing.T, r *rig, wait time.Duration) {
-	next, err := r.manager(redlock.Config{}).TryLock(t.Context(), "a", redlock.WithToken("job"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	passFor(wait)
-	if third, err := r.manager(redlock.Config{}).TryLock(t.Context(), "a"); err == nil && next.Valid() && third.Valid() {
-		t.Error("two holders")
-	}
-	passFor(30 * time.Second)
+// requireNextUserSafe has another manager acquire with jobToken, and requires that it still excludes
+// others after the wait.
+func requireNextUserSafe(r *rig, wait time.Duration) {
+	r.t.Helper()
+	next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
+	sleep(wait)
+	requirelock.Taken(r.t, r.newManager(redlock.Config{}), "a")
+	require.NoError(r.t, next.Err())
+	sleep(30 * time.Second)
 }
 
 // Calls and renewed locks survive the silent loss of all pooled connections.
@@ -59,11 +55,11 @@ func TestClient_DeadPool(t *testing.T) {
 					l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 					r.dropConnections()
 					if what == "do" {
-						r.must(r.Do(t.Context(), "b", noWork))
+						require.NoError(t, r.Do(t.Context(), "b", noWork))
 						return
 					}
-					passFor(20 * time.Second)
-					r.must(l.Err())
+					sleep(20 * time.Second)
+					require.NoError(t, l.Err())
 				})
 			})
 		}
@@ -72,12 +68,12 @@ func TestClient_DeadPool(t *testing.T) {
 
 // A renewed lock with a short TTL survives the silent loss of its connection.
 func TestRenewal_DeadConnection(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
-		passFor(1100 * time.Millisecond)
+		sleep(1100 * time.Millisecond)
 		r.dropConnections()
-		passFor(20 * time.Second)
-		r.must(l.Err())
+		sleep(20 * time.Second)
+		require.NoError(t, l.Err())
 	})
 }
 
@@ -92,7 +88,7 @@ func TestClient_NoReadTimeout(t *testing.T) {
 			}
 			r.dropConnections()
 			_ = r.Do(t.Context(), "a", noWork)
-			passFor(time.Minute)
+			sleep(time.Minute)
 		}
 		r.nodes[0].KillClients()
 	})
@@ -103,13 +99,13 @@ func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := useClient(r, redis.Options{PoolSize: 1, PipelinePoolSize: -1})
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
-		passFor(4 * time.Second)
+		sleep(4 * time.Second)
 		conn := c.Conn()
 		conn.Ping(t.Context())
 		time.AfterFunc(1500*time.Millisecond, func() { conn.Close() })
 		go func() { t.Log(l.Unlock(t.Context())) }()
-		passFor(1100 * time.Millisecond)
-		mustKeepNextUser(t, r, time.Second)
+		sleep(1100 * time.Millisecond)
+		requireNextUserSafe(r, time.Second)
 	})
 }
 
@@ -119,16 +115,16 @@ func TestWithToken_ReleaseWaitsForLogin(t *testing.T) {
 		var slow atomic.Bool
 		useClient(r, redis.Options{ConnMaxIdleTime: time.Second, CredentialsProvider: func() (string, string) {
 			if slow.Swap(false) {
-				passFor(1500 * time.Millisecond)
+				sleep(1500 * time.Millisecond)
 			}
 			return "", ""
 		}})
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
-		passFor(4 * time.Second)
+		sleep(4 * time.Second)
 		slow.Store(true)
 		go func() { t.Log(l.Unlock(t.Context())) }()
-		passFor(1100 * time.Millisecond)
-		mustKeepNextUser(t, r, time.Second)
+		sleep(1100 * time.Millisecond)
+		requireNextUserSafe(r, time.Second)
 	})
 }
 
@@ -140,7 +136,7 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 			ls = append(ls, r.mustLock(r.Manager, fmt.Sprint(i)))
 		}
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(time.Second))
-		passFor(900 * time.Millisecond)
+		sleep(900 * time.Millisecond)
 		for _, n := range r.nodes {
 			n.SetBuffer(16 << 20)
 			n.SetDelay(0, 300*time.Millisecond)
@@ -152,20 +148,20 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 		go func() { t.Log(l.Unlock(t.Context())) }()
 		synctest.Wait()
 		r.setRoundTrip(0)
-		passFor(150 * time.Millisecond)
-		mustKeepNextUser(t, r, time.Second)
+		sleep(150 * time.Millisecond)
+		requireNextUserSafe(r, time.Second)
 	})
 }
 
 // Close releases a key whose previous command is still in flight.
 func TestWithToken_CloseBehindCommand(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(2*time.Second))
 		r.setRoundTrip(150 * time.Millisecond)
 		go r.IsLocked(t.Context(), l.Resource())
-		passFor(time.Millisecond)
-		r.must(r.Close(context.Background()))
-		r.mustHave("a", 0)
+		sleep(time.Millisecond)
+		require.NoError(t, r.Close(context.Background()))
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -173,7 +169,7 @@ func TestWithToken_CloseBehindCommand(t *testing.T) {
 func TestWithWait_Cold(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(40 * time.Millisecond)
-		r.must(r.Do(t.Context(), "a", noWork, redlock.WithWait(100*time.Millisecond)))
+		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(100*time.Millisecond)))
 	})
 }
 
@@ -183,7 +179,7 @@ func TestUnlock_Deadline(t *testing.T) {
 		l := r.mustLock(r.Manager, "a")
 		r.nodes[0].Pause()
 		s := time.Now()
-		err := l.Unlock(within(t, 100*time.Millisecond))
+		err := l.Unlock(withTimeout(t, 100*time.Millisecond))
 		if time.Since(s) > 350*time.Millisecond || !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Error(time.Since(s), err)
 		}
@@ -192,8 +188,8 @@ func TestUnlock_Deadline(t *testing.T) {
 
 // A call succeeds if the address of a demoted master already leads to its successor.
 func TestDefaults_DemotedMaster(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
-		r.connected()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		r.connect()
 		r.net.Redirect("10.0.0.1:6379", r.net.Start(t, "10.0.0.9:6379"))
 		r.nodes[0].Demote()
 		if l, err := r.TryLock(t.Context(), "a"); err != nil {
@@ -207,15 +203,15 @@ func TestDefaults_DemotedMaster(t *testing.T) {
 
 // With a caller-chosen token, Do outlasts a stall that breaks the connection, at either end.
 func TestWithToken_LongStall(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		stall := func(context.Context, *redlock.Lock) error {
 			r.nodes[0].Pause()
 			time.AfterFunc(3*time.Second, r.nodes[0].Resume)
 			return nil
 		}
-		r.connected()
-		r.must(stall(t.Context(), nil))
-		r.must(r.Do(t.Context(), "a", stall, jobToken, redlock.WithWait(30*time.Second)))
+		r.connect()
+		require.NoError(t, stall(t.Context(), nil))
+		require.NoError(t, r.Do(t.Context(), "a", stall, jobToken, redlock.WithWait(30*time.Second)))
 	})
 }
 
@@ -223,9 +219,9 @@ func TestWithToken_LongStall(t *testing.T) {
 func TestClient_ResetPool(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
 		fillPool(r, useClient(r, redis.Options{}), 10)
-		r.connected()
+		r.connect()
 		r.nodes[0].Start()
-		passTime(time.Second)
+		advance(time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/redlock"
@@ -39,20 +38,15 @@ type application struct {
 	dials  atomic.Int64
 }
 
-func (r *rig) application(options redis.Options) *application {
+func newApplication(r *rig, options redis.Options) *application {
 	a := new(application)
-	options.Addr = nodeAddress(0)
-	options.Protocol = 2
-	options.DisableIdentity = true
-	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 	options.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
 		a.dials.Add(1)
 		return r.net.DialContext(ctx, network, address)
 	}
-	a.client = redis.NewClient(&options)
-	r.clients = append(r.clients, a.client)
-	a.Manager = r.manager(redlock.Config{Nodes: []redlock.Node{redlock.Client(a.client)}})
-	r.slowDown()
+	a.client = r.newClient(options)
+	a.Manager = r.newManager(onClient(a.client))
+	r.setRoundTrip(rtt)
 	r.mustUnlock(r.mustLock(a.Manager, "warm"))
 	return a
 }
@@ -85,7 +79,7 @@ func (a *application) work(ctx context.Context, n int) (stop func()) {
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() {
-			for passFor(time.Duration(i) * time.Millisecond); ctx.Err() == nil; passFor(50 * time.Millisecond) {
+			for sleep(time.Duration(i) * time.Millisecond); ctx.Err() == nil; sleep(50 * time.Millisecond) {
 				_ = a.Do(ctx, fmt.Sprint("job", i), noWork)
 			}
 		})
@@ -96,10 +90,10 @@ func (a *application) work(ctx context.Context, n int) (stop func()) {
 	}
 }
 
-// mustRecover checks that the manager acquires a lock within 2s.
-func (r *rig) mustRecover(m *redlock.Manager) {
+// requireRecovery checks that the manager acquires a lock within 2s.
+func requireRecovery(r *rig, m *redlock.Manager) {
 	r.t.Helper()
-	lock, err := m.Lock(within(r.t, 2*time.Second), "recovered", redlock.WithWait(time.Minute))
+	lock, err := m.Lock(withTimeout(r.t, 2*time.Second), "recovered", redlock.WithWait(time.Minute))
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -108,28 +102,28 @@ func (r *rig) mustRecover(m *redlock.Manager) {
 
 // While its server stays demoted, a manager opens few connections. It follows the address when that moves.
 func TestRecovery_Demoted(t *testing.T) {
-	inEach(t, 2, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
-		a := r.application(options)
+	forEachCase(t, 2, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
+		a := newApplication(r, options)
 		a.fillPools(t.Context())
 		r.nodes[0].Demote()
 		before := a.dials.Load()
 		if _, err := a.TryLock(t.Context(), "a"); err == nil {
 			t.Fatal("a replica granted the lock")
 		}
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		if n := a.dials.Load() - before; n > 20 {
 			t.Errorf("%d new connections in 5s", n)
 		}
 		r.net.Redirect(nodeAddress(0), r.nodes[1])
-		r.mustRecover(a.Manager)
+		requireRecovery(r, a.Manager)
 	})
 }
 
 // While writes are paused, a manager blocks at most five connections and never the application's last
 // one. Afterwards it recovers, and falls silent.
 func TestRecovery_PausedWrites(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
-		a := r.application(options)
+	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
+		a := newApplication(r, options)
 		unpaused := make(chan struct{})
 		r.nodes[0].OnCommand(func(c fakeredis.Command) (action fakeredis.Action) {
 			if slices.Contains([]string{"EVAL", "EVALSHA", "SET", "DEL"}, c.Name) {
@@ -139,23 +133,23 @@ func TestRecovery_PausedWrites(t *testing.T) {
 		})
 		stop := a.work(t.Context(), 100)
 		for range 80 {
-			passTime(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 			if n := a.inUse(); n > 5 {
 				t.Fatalf("%d connections are in use", n)
 			}
 			start := time.Now()
-			if err := a.client.Get(t.Context(), "x").Err(); !errors.Is(err, redis.Nil) || time.Since(start) > 5*trip {
+			if err := a.client.Get(t.Context(), "x").Err(); !errors.Is(err, redis.Nil) || time.Since(start) > 5*rtt {
 				t.Fatalf("the application's read returned %v after %v", err, time.Since(start))
 			}
 		}
 		stop()
 		close(unpaused)
-		r.mustRecover(a.Manager)
+		requireRecovery(r, a.Manager)
 
-		passTime(time.Second)
-		before := len(r.nodes[0].Commands())
-		passTime(5 * time.Second)
-		if n := len(r.nodes[0].Commands()) - before; n > 5*50 || len(r.nodes[0].Keys()) > 0 {
+		advance(time.Second)
+		before := r.commandCount()
+		advance(5 * time.Second)
+		if n := r.commandCount() - before; n > 5*50 || len(r.nodes[0].Keys()) > 0 {
 			t.Errorf("an idle manager sent %d commands in 5s, and the keys are %q", n, r.nodes[0].Keys())
 		}
 	})
@@ -163,40 +157,42 @@ func TestRecovery_PausedWrites(t *testing.T) {
 
 // A frozen server costs the application none of its idle connections beyond the budget.
 func TestRecovery_Frozen(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
-		a := r.application(options)
+	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
+		a := newApplication(r, options)
 		a.fillPools(t.Context())
 		r.nodes[0].Pause()
 		stop := a.work(t.Context(), 20)
 		for range 100 {
-			passTime(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 			if n := a.inUse(); n > 5 {
 				t.Fatalf("%d connections are in use", n)
 			}
 		}
 		stop()
 		r.nodes[0].Resume()
-		r.mustRecover(a.Manager)
+		requireRecovery(r, a.Manager)
 	})
 }
 
 // After a NAT has dropped all connections, one stall is enough to replace them.
 func TestRecovery_DroppedConnections(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
-		a := r.application(options)
+	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
+		a := newApplication(r, options)
 		a.fillPools(t.Context())
 		r.dropConnections()
-		r.mustRecover(a.Manager)
+		requireRecovery(r, a.Manager)
 		start := time.Now()
 		var callers sync.WaitGroup
 		for i := range 8 {
 			callers.Go(func() {
-				passFor(time.Duration(i) * trip / 8)
-				r.must(a.Do(t.Context(), fmt.Sprint("job", i), noWork))
+				sleep(time.Duration(i) * rtt / 8)
+				if err := a.Do(t.Context(), fmt.Sprint("job", i), noWork); err != nil {
+					t.Errorf("Do = %v, want nil", err)
+				}
 			})
 		}
 		callers.Wait()
-		if took := time.Since(start); took > 20*trip {
+		if took := time.Since(start); took > 20*rtt {
 			t.Errorf("concurrent calls took %v", took)
 		}
 		r.nodes[0].KillClients()
@@ -219,7 +215,7 @@ func (*limiter) ReportResult(error) {}
 func TestRecovery_Limiter(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		refusing := new(limiter)
-		a := r.application(redis.Options{Limiter: refusing})
+		a := newApplication(r, redis.Options{Limiter: refusing})
 		handshakes := countCommands(r.nodes[0], "SCRIPT")
 		refusing.Store(true)
 		time.AfterFunc(1800*time.Millisecond, func() { refusing.Store(false) })
@@ -232,7 +228,7 @@ func TestRecovery_Limiter(t *testing.T) {
 
 // A demoted master gives no answer about a lock, although it would run a script that only reads.
 func TestRecovery_StaleReads(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *redlock.Lock) error{
+	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *redlock.Lock) error{
 		"IsHeld": func(ctx context.Context, _ *rig, l *redlock.Lock) error {
 			_, err := l.IsHeld(ctx)
 			return err
@@ -261,12 +257,12 @@ func TestRecovery_StaleReads(t *testing.T) {
 
 // A server that accepts connections and refuses every command is not dialed in a tight loop.
 func TestRecovery_RefusedCommands(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].FailWith("evalsha", "MOVED 1 10.0.0.1:6379")
 		_ = lock.Unlock(t.Context())
 		before := countCommands(r.nodes[0], "PING")
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		if n := countCommands(r.nodes[0], "PING") - before; n > 55 {
 			t.Errorf("%d handshakes in 5s", n)
 		}
@@ -275,11 +271,11 @@ func TestRecovery_RefusedCommands(t *testing.T) {
 
 // While the application uses all connections, a call waits for one. It does not take the node down.
 func TestRecovery_BusyPool(t *testing.T) {
-	inEach(t, 1, redlock.Config{}, map[string]redis.Options{
+	forEachCase(t, 1, redlock.Config{}, map[string]redis.Options{
 		"PoolSize":       {PoolSize: 4, PipelinePoolSize: -1},
 		"MaxActiveConns": {PoolSize: 10, MaxActiveConns: 4, PipelinePoolSize: -1},
 	}, func(t *testing.T, r *rig, options redis.Options) {
-		a := r.application(options)
+		a := newApplication(r, options)
 		lock := r.mustLock(a.Manager, "a", jobToken)
 		r.nodes[0].OnCommand(when("STRLEN", fakeredis.Action{Delay: 1500 * time.Millisecond}))
 		var reads sync.WaitGroup
@@ -287,20 +283,20 @@ func TestRecovery_BusyPool(t *testing.T) {
 		for range 4 {
 			reads.Go(func() { a.client.StrLen(t.Context(), "x") })
 		}
-		passTime(50 * time.Millisecond)
+		advance(50 * time.Millisecond)
 		r.mustUnlock(lock)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
 // Dead connections do not pile up in a client that has no timeout.
 func TestRecovery_NoTimeout(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		a := r.application(redis.Options{PoolSize: 10, PipelinePoolSize: -1, ReadTimeout: -1})
+		a := newApplication(r, redis.Options{PoolSize: 10, PipelinePoolSize: -1, ReadTimeout: -1})
 		for range 20 {
 			r.dropConnections()
-			r.mustRecover(a.Manager)
-			passTime(6 * time.Second)
+			requireRecovery(r, a.Manager)
+			advance(6 * time.Second)
 		}
 		if n := a.inUse(); n > 0 {
 			t.Errorf("%d connections are in use", n)
@@ -311,7 +307,7 @@ func TestRecovery_NoTimeout(t *testing.T) {
 // Every script has an argument where a hook that prefixes keys looks for one, probes included.
 func TestRecovery_HookExpectsKey(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		a := r.application(redis.Options{})
+		a := newApplication(r, redis.Options{})
 		a.client.AddHook(beforeEach(func(cmd redis.Cmder) {
 			if strings.HasPrefix(cmd.Name(), "eval") && len(cmd.Args()) < 4 {
 				t.Errorf("the hook got %q", cmd.Args())

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -39,7 +40,7 @@ func TestUnlockSaysWhatBecameOfTheLock(t *testing.T) {
 		}
 
 		lock = r.mustLock(r.Manager, "expired")
-		passTime(time.Until(lock.Until()))
+		advance(time.Until(lock.Until()))
 		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrExpired) || !errors.Is(err, redlock.ErrNotHeld) {
 			t.Errorf("got %v", err)
 		}
@@ -47,7 +48,7 @@ func TestUnlockSaysWhatBecameOfTheLock(t *testing.T) {
 }
 
 func TestAnUnlockWithoutAQuorumCanBeAskedAgain(t *testing.T) {
-	inEach(t, 3, redlock.Config{TTL: time.Minute}, map[string]func(*fakeredis.Node){
+	forEachCase(t, 3, redlock.Config{TTL: time.Minute}, map[string]func(*fakeredis.Node){
 		"the nodes are silent":     (*fakeredis.Node).Pause,
 		"their answers were lost":  func(node *fakeredis.Node) { node.DropReplies(true) },
 		"they cannot be connected": (*fakeredis.Node).Kill,
@@ -57,20 +58,20 @@ func TestAnUnlockWithoutAQuorumCanBeAskedAgain(t *testing.T) {
 		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) || lock.Valid() {
 			t.Fatalf("got %v, and the lock is valid: %v", err, lock.Valid())
 		}
-		r.heal(0)
-		r.heal(1)
-		passTime(5 * time.Second)
+		r.clearFaults(0)
+		r.clearFaults(1)
+		advance(5 * time.Second)
 		r.mustUnlock(lock)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestUnlockWorksWithAContextThatHasEnded(t *testing.T) {
 	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
-		ended := canceled(t)
-		r.must(r.mustLock(r.Manager, "a").Unlock(ended))
+		ended := canceledContext(t)
+		require.NoError(t, r.mustLock(r.Manager, "a").Unlock(ended))
 		synctest.Wait()
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 		lock := r.mustLock(r.Manager, "b")
 		each(r.nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
@@ -85,7 +86,7 @@ func TestUnlockWorksWithAContextThatHasEnded(t *testing.T) {
 
 func TestUnlockMarksTheLockAsOverBeforeItAsksAndOthersWaitForItsAnswer(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		lock := r.mustLock(r.Manager, "a")
 		ended := make(chan error, 5)
 		for range 5 {
@@ -95,7 +96,7 @@ func TestUnlockMarksTheLockAsOverBeforeItAsksAndOthersWaitForItsAnswer(t *testin
 		if lock.Valid() || !errors.Is(lock.Err(), redlock.ErrReleased) || len(ended) > 0 {
 			t.Errorf("Err is %v while the nodes are asked, and %d calls have returned", lock.Err(), len(ended))
 		}
-		r.mustHave("a", 3)
+		r.requireKeys("a", 3)
 		succeeded := 0
 		for range 5 {
 			if err := <-ended; err == nil {
@@ -111,18 +112,18 @@ func TestUnlockMarksTheLockAsOverBeforeItAsksAndOthersWaitForItsAnswer(t *testin
 }
 
 func TestAfterCloseEveryCallReturnsErrClosedAndNothingIsLeft(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		r.keep(0, 0, 0)
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		r.setKeys(0, 0, 0)
 		resumed, err := r.Resume(t.Context(), "a", "mine")
 		if err != nil {
 			t.Fatal(err)
 		}
 		lock := r.mustLock(r.Manager, "b")
 		for range 2 {
-			r.must(r.Close(t.Context()))
+			require.NoError(t, r.Close(t.Context()))
 		}
-		r.mustHave("a", 0)
-		r.mustHave("b", 0)
+		r.requireKeys("a", 0)
+		r.requireKeys("b", 0)
 		errs := callsWith(t.Context(), r.Manager)
 		_, errs["IsHeld"] = lock.IsHeld(t.Context())
 		errs["Extend"], errs["Unlock"] = lock.Extend(t.Context(), 0), lock.Unlock(t.Context())
@@ -168,11 +169,11 @@ func TestCloseEndsTheCallsInProgressAndLeavesNoKeyOfThem(t *testing.T) {
 				}
 			})
 		}
-		passTime(20 * time.Millisecond)
-		r.must(r.Close(t.Context()))
+		advance(20 * time.Millisecond)
+		require.NoError(t, r.Close(t.Context()))
 		ended.Wait()
 		for _, resource := range []string{"a", "b", "held"} {
-			r.mustHave(resource, 0)
+			r.requireKeys(resource, 0)
 		}
 	})
 }
@@ -184,13 +185,13 @@ func TestCloseWaitsForKeysWhileItsContextLastsAndNamesTheNodes(t *testing.T) {
 		start := time.Now()
 		second := make(chan time.Duration, 1)
 		go func() {
-			passFor(time.Millisecond)
+			sleep(time.Millisecond)
 			if err := r.Close(context.Background()); err != nil {
 				t.Errorf("the second one got %v", err)
 			}
 			second <- time.Since(start)
 		}()
-		err := r.Close(within(t, time.Second))
+		err := r.Close(withTimeout(t, time.Second))
 		took := time.Since(start)
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(fmt.Sprint(err), "10.0.0.1:6379") {
 			t.Errorf("got %v", err)
@@ -202,26 +203,26 @@ func TestCloseWaitsForKeysWhileItsContextLastsAndNamesTheNodes(t *testing.T) {
 }
 
 func TestCloseWithAContextThatHasEndedSendsTheReleases(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
 		asking := make(chan struct{}) // the releases wait behind this
 		go func() { defer close(asking); _, _ = r.IsLocked(context.Background(), "a") }()
 		synctest.Wait()
-		_ = r.Close(canceled(t))
+		_ = r.Close(canceledContext(t))
 		<-asking
-		passTime(time.Second)
-		r.mustHave("a", 0)
+		advance(time.Second)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestCloseWaitsForNoCodeOfTheUsersBeyondItsContext(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.keep(0)
+		r.setKeys(0)
 		done := make(chan struct{})
 		ping := func(n redlock.Node) *redlock.Manager {
 			n.Host = "10.0.0.1"
-			m := r.manager(redlock.Config{Nodes: []redlock.Node{n}})
+			m := r.newManager(redlock.Config{Nodes: []redlock.Node{n}})
 			_ = m.Ping(t.Context())
 			return m
 		}
@@ -234,16 +235,16 @@ func TestCloseWaitsForNoCodeOfTheUsersBeyondItsContext(t *testing.T) {
 				return ping(redlock.Node{Dialer: dial})
 			},
 			"a pause": func() *redlock.Manager {
-				m := r.manager(redlock.Config{})
+				m := r.newManager(redlock.Config{})
 				go func() {
 					_, _ = m.Lock(t.Context(), "a", redlock.WithBackoff(func(int) time.Duration { <-done; return 0 }))
 				}()
 				return m
 			},
 			"a hook": func() *redlock.Manager {
-				m := r.manager(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Lost: func(redlock.LockEvent) { <-done }}))
+				m := r.newManager(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Lost: func(redlock.LockEvent) { <-done }}))
 				r.mustLock(m, "b", redlock.WithTTL(time.Second))
-				passTime(2 * time.Second)
+				advance(2 * time.Second)
 				return m
 			},
 		} {
@@ -271,11 +272,11 @@ func TestCloseWithoutADeadlineTakesTwoSecondsAtMostAndNamesTheNodesThatDidNotCon
 			t.Run(fmt.Sprintf("%s, no expiry %v", name, opts != nil), func(t *testing.T) {
 				onClients(t, 3, func(t *testing.T, r *rig) {
 					if name != "the user's client was closed" {
-						r.Manager = r.manager(redlock.Config{})
+						r.Manager = r.newManager(redlock.Config{})
 					}
 					r.mustLock(r.Manager, "a", opts...)
 					fault(r)
-					passTime(time.Second)
+					advance(time.Second)
 					ctx, cancel := context.WithCancel(t.Context()) // without a deadline
 					defer time.AfterFunc(time.Minute, cancel).Stop()
 					start := time.Now()
@@ -297,7 +298,7 @@ func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
 			if recover() == nil {
 				t.Error("Extend took a nil context")
 			}
-			r.must(r.Close(t.Context()))
+			require.NoError(t, r.Close(t.Context()))
 		}()
 		var none context.Context
 		_ = lock.Extend(none, 0)
@@ -306,7 +307,7 @@ func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
 
 func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
 	type use = func(r *rig, token string) (*redlock.Lock, error)
-	inEach(t, 1, redlock.Config{}, map[string]use{
+	forEachCase(t, 1, redlock.Config{}, map[string]use{
 		"Resume": func(r *rig, token string) (*redlock.Lock, error) { return r.Resume(r.t.Context(), "a", token) },
 		"WithToken": func(r *rig, token string) (*redlock.Lock, error) {
 			r.nodes[0].FlushAll()
@@ -317,14 +318,14 @@ func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
 		r.nodes[0].ScriptFlush()
 		r.mustLock(r.Manager, "b", redlock.WithToken("b")) // the node learns these two scripts again, but not the release
 		r.Inspect(t.Context(), "b")
-		passTime(150 * time.Millisecond)
+		advance(150 * time.Millisecond)
 		r.nodes[0].SetDelay(0, 80*time.Millisecond)
 		go old.Unlock(t.Context())
-		passTime(40 * time.Millisecond) // the first repeat of what is owed, at 250 ms, falls into the next call too
+		advance(40 * time.Millisecond) // the first repeat of what is owed, at 250 ms, falls into the next call too
 		r.nodes[0].Do("SCRIPT", "LOAD", scripts.Release)
 		_, err := again(r, old.Token())
-		r.must(err)
-		passTime(time.Second)
-		r.mustHave("a", 1)
+		require.NoError(t, err)
+		advance(time.Second)
+		r.requireKeys("a", 1)
 	})
 }

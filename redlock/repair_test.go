@@ -8,18 +8,9 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-// lockOnBareMajority acquires "a" while a contender briefly occupies the last nodes.
-func (r *rig) lockOnBareMajority(opts ...redlock.LockOption) *redlock.Lock {
-	r.t.Helper()
-	minority := r.nodes[len(r.nodes)/2+1:]
-	each(minority, func(n *fakeredis.Node) { n.Set("a", "contender", time.Minute) })
-	lock := r.mustLock(r.Manager, "a", opts...)
-	each(minority, func(n *fakeredis.Node) { n.Do("DEL", "a") })
-	return lock
-}
 
 // Every operation on a lock with a bare majority succeeds after one of its nodes fails.
 func TestRepair_BareMajority(t *testing.T) {
@@ -28,7 +19,7 @@ func TestRepair_BareMajority(t *testing.T) {
 	for name, fault := range faults {
 		for _, nodes := range []int{3, 4, 5} {
 			t.Run(fmt.Sprint(name, nodes), func(t *testing.T) {
-				inEach(t, nodes, redlock.Config{}, map[string]func(*redlock.Lock, *testing.T) error{
+				forEachCase(t, nodes, redlock.Config{}, map[string]func(*redlock.Lock, *testing.T) error{
 					"Extend":   func(l *redlock.Lock, t *testing.T) error { return l.Extend(t.Context(), 0) },
 					"ExtendBy": func(l *redlock.Lock, t *testing.T) error { return l.ExtendBy(t.Context(), time.Second) },
 					"Unlock":   func(l *redlock.Lock, t *testing.T) error { return l.Unlock(t.Context()) },
@@ -36,7 +27,7 @@ func TestRepair_BareMajority(t *testing.T) {
 				}, func(t *testing.T, r *rig, op func(*redlock.Lock, *testing.T) error) {
 					lock := r.lockOnBareMajority()
 					fault(r.nodes[0])
-					r.must(op(lock, t))
+					require.NoError(t, op(lock, t))
 				})
 			})
 		}
@@ -52,35 +43,35 @@ var renewedLocks = map[string][]redlock.LockOption{
 
 // A renewed lock survives a node that fails before the lock has spread.
 func TestRepair_Renewal(t *testing.T) {
-	inEach(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+	forEachCase(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		lock := r.lockOnBareMajority(opts...)
 		r.nodes[0].Kill()
 		r.nodes[0].FlushAll()
-		passTime(time.Minute)
-		r.mustHave("a", 4)
+		advance(time.Minute)
+		r.requireKeys("a", 4)
 		r.mustUnlock(lock)
 	})
 }
 
 // A renewed lock spreads to all nodes long before its first regular renewal.
 func TestRepair_AfterContention(t *testing.T) {
-	inEach(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		r.lockOnBareMajority(opts...)
-		passTime(100 * time.Millisecond)
-		r.mustHave("a", 5)
+		advance(100 * time.Millisecond)
+		r.requireKeys("a", 5)
 	})
 }
 
 // A renewed lock survives a rolling restart between two renewals, which no command of its own notices.
 func TestRepair_RestartsBetweenRenewals(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
 		for _, n := range r.nodes {
 			n.Kill()
-			passTime(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 			n.StartEmpty()
-			passTime(2 * time.Second)
-			r.mustHave("a", 3)
+			advance(2 * time.Second)
+			r.requireKeys("a", 3)
 		}
 		r.mustUnlock(lock)
 	})
@@ -91,11 +82,11 @@ func TestRepair_IdleClient(t *testing.T) {
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "plain", redlock.WithTTL(time.Hour))
 		renewed := r.mustLock(r.Manager, "renewed", redlock.WithAutoRenew())
-		passTime(time.Minute)
+		advance(time.Minute)
 		r.mustUnlock(renewed)
-		passTime(time.Second)
-		before := len(r.nodes[0].Commands())
-		passTime(time.Minute)
+		advance(time.Second)
+		before := r.commandCount()
+		advance(time.Minute)
 		if sent := r.nodes[0].Commands()[before:]; len(sent) > 0 {
 			t.Errorf("an idle manager sent %v", sent)
 		}
@@ -110,11 +101,11 @@ func TestRepair_NodeReturns(t *testing.T) {
 			r.mustLock(r.Manager, fmt.Sprint(i))
 		}
 		r.nodes[0].StartEmpty()
-		passTime(10 * time.Millisecond)
+		advance(10 * time.Millisecond)
 		if n := len(r.nodes[0].Keys()); n > locks/2 {
 			t.Errorf("%d keys were repaired within 10ms", n)
 		}
-		passTime(time.Second)
+		advance(time.Second)
 		if n := len(r.nodes[0].Keys()); n != locks {
 			t.Errorf("%d keys were repaired, want %d", n, locks)
 		}
@@ -123,16 +114,16 @@ func TestRepair_NodeReturns(t *testing.T) {
 
 // Repair does not restore a lock that was force-unlocked or that a majority forgot.
 func TestRepair_LostLock(t *testing.T) {
-	inEach(t, 5, redlock.Config{}, map[string]func(*rig){
+	forEachCase(t, 5, redlock.Config{}, map[string]func(*rig){
 		"forgotten": func(r *rig) { each(r.nodes[:3], (*fakeredis.Node).FlushAll) },
 		"force-unlocked": func(r *rig) {
 			each(r.nodes[3:], (*fakeredis.Node).Kill)
-			r.must(r.manager(redlock.Config{}).ForceUnlock(r.t.Context(), "a"))
+			require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a"))
 		},
 	}, func(t *testing.T, r *rig, lose func(*rig)) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		lose(r)
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		if err := lock.Err(); !errors.Is(err, redlock.ErrLost) || r.nodes[0].Exists("a") {
 			t.Errorf("got %v, want ErrLost and no key", err)
 		}
@@ -148,12 +139,12 @@ func TestRepair_WaitersStarveRepair(t *testing.T) {
 					bubble(t, 3, redlock.Config{AutoRenew: renew}, func(t *testing.T, r *rig) {
 						var ms []*redlock.Manager
 						for range waiters {
-							m := r.manager(redlock.Config{})
-							r.must(m.Ping(t.Context()))
+							m := r.newManager(redlock.Config{})
+							require.NoError(t, m.Ping(t.Context()))
 							ms = append(ms, m)
 						}
 						l := r.lockOnBareMajority()
-						r.slowDown()
+						r.setRoundTrip(rtt)
 						if fault == "kill" {
 							r.nodes[0].Kill()
 						} else {
@@ -162,12 +153,12 @@ func TestRepair_WaitersStarveRepair(t *testing.T) {
 						for _, m := range ms {
 							go m.Lock(t.Context(), "a")
 						}
-						passTime(100 * time.Millisecond)
+						advance(100 * time.Millisecond)
 						if renew {
-							passTime(11 * time.Second)
-							r.must(l.Err())
+							advance(11 * time.Second)
+							require.NoError(t, l.Err())
 						} else {
-							r.must(l.Extend(t.Context(), 0))
+							require.NoError(t, l.Extend(t.Context(), 0))
 						}
 					})
 				})
@@ -183,9 +174,9 @@ func TestSimulation_Revival(t *testing.T) {
 	forEachSeed(t, func(t *testing.T, seed uint64) {
 		rng := simRand{rand.New(rand.NewPCG(seed, 2))}
 		bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig) {
-			holder := r.process(redlock.Config{})
+			holder := r.newProcess(redlock.Config{})
 			lock := r.mustLock(holder.Manager, "a", renewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]...)
-			passTime(rng.upTo(20 * time.Second))
+			advance(rng.upTo(20 * time.Second))
 			wiped := rng.Perm(len(r.nodes))[:len(r.nodes)/2+1]
 			for _, i := range wiped {
 				holder.paths[i].Reject(true)
@@ -195,12 +186,12 @@ func TestSimulation_Revival(t *testing.T) {
 			until := lock.Until()
 			for _, i := range wiped {
 				holder.paths[i].Reject(false)
-				passTime(rng.upTo(2 * time.Second))
+				advance(rng.upTo(2 * time.Second))
 				if held, _ := lock.IsHeld(t.Context()); held || lock.Until().After(until) {
 					t.Fatalf("seed %d: the lock was confirmed after another process had held it", seed)
 				}
 			}
-			passTime(15 * time.Second) // for the keys of a given token to expire too
+			advance(15 * time.Second) // for the keys of a given token to expire too
 			if err := lock.Err(); !errors.Is(err, redlock.ErrNotHeld) {
 				t.Errorf("seed %d: Err = %v", seed, err)
 			}
@@ -210,14 +201,14 @@ func TestSimulation_Revival(t *testing.T) {
 
 // A key that expired while its node was away is not a loss that stops repair.
 func TestRepair_AfterLongAbsence(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(_ *testing.T, r *rig) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		r.nodes[0].Kill()
-		passTime(20 * time.Second)
+		advance(20 * time.Second)
 		r.nodes[1].Kill()
 		r.nodes[0].Start()
-		passTime(20 * time.Second)
-		r.must(lock.Err())
+		advance(20 * time.Second)
+		require.NoError(t, lock.Err())
 		r.mustUnlock(lock)
 	})
 }

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func TestALockIsResumedByItsResourceAndToken(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
-		r.keep(8*time.Second, 8*time.Second, 8*time.Second)
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		r.setKeys(8*time.Second, 8*time.Second, 8*time.Second)
 		lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithCarry("carried"))
 		if err != nil {
 			t.Fatal(err)
@@ -25,20 +26,20 @@ func TestALockIsResumedByItsResourceAndToken(t *testing.T) {
 		if held := r.Held(); !slices.Contains(held, lock) {
 			t.Errorf("the manager holds %v", held)
 		}
-		r.must(lock.Extend(t.Context(), 0))
-		passTime(0) // a majority is enough for Extend
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		advance(0) // a majority is enough for Extend
 		if left := r.nodes[0].PTTL("a"); left != 10*time.Second {
 			t.Errorf("the node keeps it for %v", left)
 		}
 		r.mustUnlock(lock)
-		passTime(time.Second)
-		r.mustHave("a", 0)
+		advance(time.Second)
+		r.requireKeys("a", 0)
 	})
 }
 
 func TestAResumedLockIsValidForWhatAMajorityKeepsCountedFromTheQuestion(t *testing.T) {
 	for _, row := range []struct {
-		kept []time.Duration // in seconds, see keep
+		kept []time.Duration // in seconds, see setKeys
 		want time.Duration   // 0: no expiry
 	}{
 		{[]time.Duration{5, 7, 6}, 6},
@@ -48,11 +49,11 @@ func TestAResumedLockIsValidForWhatAMajorityKeepsCountedFromTheQuestion(t *testi
 		{[]time.Duration{9, 8, 7, 6}, 7},
 	} {
 		bubble(t, len(row.kept), redlock.Config{Margin: time.Second, DriftFactor: 0.1}, func(t *testing.T, r *rig) {
-			r.connected()
+			r.connect()
 			for i := range row.kept {
 				row.kept[i] *= time.Second
 			}
-			r.keep(row.kept...)
+			r.setKeys(row.kept...)
 			each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 100*time.Millisecond) })
 			start := time.Now()
 			lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithTTL(20*time.Second))
@@ -71,12 +72,12 @@ func TestAResumedLockIsValidForWhatAMajorityKeepsCountedFromTheQuestion(t *testi
 }
 
 func TestALockThatAMajorityDoesNotKeepUnderTheTokenIsNotHeld(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		for name, set := range map[string]func(){
 			"free":          func() {},
-			"another's":     func() { r.keep(-1, -1, -1) },
-			"on a minority": func() { r.keep(time.Minute) },
-			"a part of it":  func() { r.keep(-1, -1); r.nodes[2].Set("a", "mine2", 0) },
+			"another's":     func() { r.setKeys(-1, -1, -1) },
+			"on a minority": func() { r.setKeys(time.Minute) },
+			"a part of it":  func() { r.setKeys(-1, -1); r.nodes[2].Set("a", "mine2", 0) },
 			"no string":     func() { r.nodes[0].Do("RPUSH", "a", "mine"); r.nodes[1].Do("RPUSH", "a", "mine") },
 		} {
 			each(r.nodes, (*fakeredis.Node).FlushAll)
@@ -86,7 +87,7 @@ func TestALockThatAMajorityDoesNotKeepUnderTheTokenIsNotHeld(t *testing.T) {
 			if !errors.Is(err, redlock.ErrNotHeld) || errors.Is(err, redlock.ErrExpired) || errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("%s: got %v", name, err)
 			}
-			passTime(time.Second)
+			advance(time.Second)
 			if fmt.Sprint(r.nodes[0].Do("DUMP", "a"), r.nodes[1].Do("DUMP", "a"), r.nodes[2].Do("DUMP", "a")) != before {
 				t.Errorf("%s: what a node has was changed", name)
 			}
@@ -96,13 +97,13 @@ func TestALockThatAMajorityDoesNotKeepUnderTheTokenIsNotHeld(t *testing.T) {
 
 func TestMissingAnswersThatCouldChangeWhetherALockIsHeldAreNoQuorum(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.keep(time.Minute, -1, time.Minute)
+		r.setKeys(time.Minute, -1, time.Minute)
 		r.nodes[2].Kill()
 		_, err := r.Resume(t.Context(), "a", "mine")
 		if !errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrNotHeld) {
 			t.Errorf("got %v", err)
 		}
-		r.keep(-1)
+		r.setKeys(-1)
 		if _, err := r.Resume(t.Context(), "a", "mine"); !errors.Is(err, redlock.ErrNotHeld) {
 			t.Errorf("whatever the third would say: got %v", err)
 		}
@@ -110,7 +111,7 @@ func TestMissingAnswersThatCouldChangeWhetherALockIsHeldAreNoQuorum(t *testing.T
 }
 
 func TestATokenThatThisManagerHoldsIsAlreadyHeldWithoutAskingAnybody(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
+	forEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
 		"a random token": nil, "a given one": {redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		token := r.mustLock(r.Manager, "a", opts...).Token()
@@ -128,18 +129,18 @@ func TestATokenThatThisManagerHoldsIsAlreadyHeldWithoutAskingAnybody(t *testing.
 			t.Errorf("got %v after %v", resumed, time.Since(start))
 		}
 		each(r.nodes, (*fakeredis.Node).Resume)
-		passTime(15 * time.Second) // the keys of the unanswered attempts expire
+		advance(15 * time.Second) // the keys of the unanswered attempts expire
 	})
 }
 
 // The way back after a restart: the token is tried, it holds the lock, and the
 // lock is resumed.
 func TestALockThatTheTokenHoldsIsResumedAtOnceAndThenReleasedEverywhere(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"free": func(*fakeredis.Node) {}, "dead": (*fakeredis.Node).Kill, "silent": (*fakeredis.Node).Pause,
 	}, func(t *testing.T, r *rig, third func(*fakeredis.Node)) {
-		r.keep(0, 0, 0)
-		r.connected()
+		r.setKeys(0, 0, 0)
+		r.connect()
 		third(r.nodes[2])
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); !errors.Is(err, redlock.ErrAlreadyHeld) {
 			t.Errorf("got %v", err)
@@ -149,9 +150,9 @@ func TestALockThatTheTokenHoldsIsResumedAtOnceAndThenReleasedEverywhere(t *testi
 			t.Fatal(err)
 		}
 		r.mustUnlock(lock)
-		r.heal(2)
-		passTime(soon)
-		r.mustHave("a", 0)
+		r.clearFaults(2)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -162,7 +163,7 @@ func TestALostTryWithAGivenTokenIsReleasedOnlyWhereItWasGranted(t *testing.T) {
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); !errors.Is(err, redlock.ErrTaken) {
 			t.Errorf("got %v", err)
 		}
-		passTime(20 * time.Second)
+		advance(20 * time.Second)
 		if r.nodes[0].Get("a") != "mine" || r.nodes[4].Exists("a") {
 			t.Errorf("the earlier use has %q; the grant stands: %v", r.nodes[0].Get("a"), r.nodes[4].Exists("a"))
 		}

@@ -1,7 +1,9 @@
 package redlock_test
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net"
@@ -12,49 +14,97 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// rounds is how often the simulations are repeated; make simulate sets more.
-var rounds = flag.Int("rounds", 3, "rounds of each simulation")
-
-// shortTimeout makes a call fail after 250ms without a reply, and disables its retry.
-var shortTimeout = redlock.Config{NodeTimeout: 250 * time.Millisecond}
-
-// rig is a manager on nodes in memory, in fake time.
-type rig struct {
-	*redlock.Manager
-	t       *testing.T
-	net     *fakeredis.Net
-	nodes   []*fakeredis.Node
-	all     []*redlock.Manager // each is closed at the end
-	clients []*redis.Client
+// TestMain discards the log of go-redis, which reports every dial that a test makes fail.
+func TestMain(m *testing.M) {
+	logging.Disable()
+	m.Run()
 }
 
-// bubble runs f in fake time with a manager on n nodes. At its end every key
-// must be settled and every goroutine gone.
+var rounds = flag.Int("rounds", 3, "rounds of each randomized test; make simulate sets more")
+
+const (
+	// rtt is the round-trip time of the tests that need one.
+	rtt = 2 * time.Millisecond
+
+	// cleanupTime is the time in which a key without a holder must disappear from a healthy node.
+	// The tests that use it have longer TTLs, so that expiry cannot pass for a release.
+	cleanupTime = 4 * time.Second
+)
+
+var (
+	// shortTimeout makes a call fail after 250ms without a reply, and disables its retry.
+	shortTimeout = redlock.Config{NodeTimeout: 250 * time.Millisecond}
+
+	jobToken     = redlock.WithToken("job")
+	permanentJob = []redlock.LockOption{jobToken, redlock.WithNoExpiry()}
+)
+
+// A rig is a manager on in-memory nodes, in fake time. Its methods stop the test when they fail,
+// so they must be called from the test's goroutine. Those without a resource argument use "a".
+type rig struct {
+	*redlock.Manager
+	t        *testing.T
+	net      *fakeredis.Net
+	nodes    []*fakeredis.Node
+	managers []*redlock.Manager // closed when the test ends
+	clients  []*redis.Client    // closed after the managers
+}
+
+// bubble runs f in a synctest bubble with a rig of n nodes. Afterwards, Close must succeed for
+// every manager and leave no goroutine.
 func bubble(t *testing.T, n int, cfg redlock.Config, f func(t *testing.T, r *rig), opts ...redlock.Option) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { f(t, newRig(t, n, cfg, opts...)) })
 }
 
-// inEach runs f in a bubble of its own for each row of a table.
-func inEach[Row any](
-	t *testing.T, n int, cfg redlock.Config, table map[string]Row, f func(t *testing.T, r *rig, row Row),
+// forEachCase runs f for each case of a table, in a subtest with its own bubble.
+func forEachCase[Case any](
+	t *testing.T, n int, cfg redlock.Config, cases map[string]Case, f func(t *testing.T, r *rig, c Case),
 ) {
 	t.Helper()
-	for name, row := range table {
+	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, n, cfg, func(t *testing.T, r *rig) { f(t, r, row) })
+			bubble(t, n, cfg, func(t *testing.T, r *rig) { f(t, r, c) })
 		})
 	}
 }
 
-// newRig is bubble for a test that is in a bubble already.
+// onBothTransports runs f with the library's own connections to n nodes, and with go-redis clients.
+func onBothTransports(t *testing.T, n int, f func(t *testing.T, r *rig)) {
+	t.Helper()
+	t.Run("address", func(t *testing.T) {
+		t.Parallel()
+		bubble(t, n, redlock.Config{}, f)
+	})
+	t.Run("client", func(t *testing.T) {
+		t.Parallel()
+		onClients(t, n, f)
+	})
+}
+
+// onClients runs f with a manager that reaches n nodes through go-redis clients.
+func onClients(t *testing.T, n int, f func(t *testing.T, r *rig)) {
+	t.Helper()
+	bubble(t, n, redlock.Config{}, func(t *testing.T, r *rig) {
+		var cfg redlock.Config
+		for i := range n {
+			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i)})))
+		}
+		r.Manager = r.newManager(cfg)
+		f(t, r)
+	})
+}
+
+// newRig returns a rig for a test that is already in a bubble.
 func newRig(t *testing.T, n int, cfg redlock.Config, opts ...redlock.Option) *rig {
 	t.Helper()
 	r := &rig{t: t, net: fakeredis.NewNet()}
@@ -62,149 +112,186 @@ func newRig(t *testing.T, n int, cfg redlock.Config, opts ...redlock.Option) *ri
 		r.nodes = append(r.nodes, r.net.Start(t, nodeAddress(i)))
 	}
 	t.Cleanup(r.shutDown)
-	r.Manager = r.manager(cfg, opts...)
+	r.Manager = r.newManager(cfg, opts...)
 	return r
 }
 
-func nodeAddress(i int) string { return fmt.Sprintf("10.0.0.%d:6379", i+1) }
+func nodeHost(i int) string { return fmt.Sprint("10.0.0.", i+1) }
 
-// manager makes another manager, on the same nodes unless cfg names others.
-func (r *rig) manager(cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
-	r.t.Helper()
-	cfg.Nodes = slices.Clone(cfg.Nodes)
-	if cfg.Nodes == nil {
-		for i := range r.nodes {
-			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprintf("10.0.0.%d", i+1)})
-		}
-	}
-	for i, n := range cfg.Nodes {
-		if n.Dialer == nil && (n.Host != "" || n.Sentinels != nil) { // and no client
-			cfg.Nodes[i].Dialer = r.net.DialContext
-		}
-	}
-	m, err := redlock.New(cfg, opts...)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.all = append(r.all, m)
-	return m
-}
+func nodeAddress(i int) string { return nodeHost(i) + ":6379" }
 
-// onBoth runs f on n nodes that the library connects to, and on n clients of the
-// user's, made with the defaults of go-redis.
-func onBoth(t *testing.T, n int, f func(t *testing.T, r *rig)) {
-	t.Helper()
-	t.Run("own connections", func(t *testing.T) { t.Parallel(); bubble(t, n, redlock.Config{}, f) })
-	t.Run("users' clients", func(t *testing.T) { t.Parallel(); onClients(t, n, f) })
-}
-
-func onClients(t *testing.T, n int, f func(t *testing.T, r *rig)) {
-	t.Helper()
-	bubble(t, n, redlock.Config{}, func(t *testing.T, r *rig) {
-		var cfg redlock.Config
-		for i := range n {
-			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.client(nodeAddress(i), r.net.DialContext)))
-		}
-		r.Manager = r.manager(cfg)
-		f(t, r)
-	})
-}
-
-type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
-
-// client is one that a user brings. It is closed after the managers.
-func (r *rig) client(address string, dial dialer) *redis.Client {
-	client := redis.NewClient(&redis.Options{
-		Addr: address, Protocol: 2, Dialer: dial, DisableIdentity: true,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}, // it looks names up
-	})
-	r.clients = append(r.clients, client)
-	return client
-}
-
-// shutDown ends all faults and closes the managers: then every key is settled and
-// every goroutine gone.
+// shutDown clears all faults, and closes the managers and the clients.
 func (r *rig) shutDown() {
 	r.t.Helper()
 	for i, node := range r.nodes {
-		r.heal(i)
+		r.clearFaults(i)
 		for _, command := range []string{"*", "set", "del", "persist", "evalsha", "scan"} {
 			node.FailWith(command, "")
 		}
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	for _, m := range r.all {
-		r.must(m.Close(ctx))
+	var errs []error
+	for _, m := range r.managers {
+		errs = append(errs, m.Close(ctx))
 	}
 	for _, client := range r.clients {
 		_ = client.Close()
 	}
 	if len(r.clients) > 0 {
-		passFor(10 * time.Second) // go-redis does not wait for its background dials
+		sleep(10 * time.Second) // go-redis does not wait for its background dials
 	}
+	require.NoError(r.t, errors.Join(errs...))
 }
 
-// heal ends what keeps a node from answering in time.
-func (r *rig) heal(i int) {
-	node := r.nodes[i]
-	node.OnCommand(nil)
-	node.SetDelay(0, 0)
-	for _, set := range []func(bool){node.Stall, node.Blackhole, node.DropReplies} {
-		set(false)
-	}
-	node.Resume()
-	if c, err := r.net.DialContext(context.Background(), "tcp", nodeAddress(i)); err != nil {
-		node.Start()
-	} else {
-		_ = c.Close()
-	}
-}
+// Managers and clients.
 
-// connected connects to every node.
-func (r *rig) connected() {
+// newManager returns another manager, on all nodes of the rig unless cfg has nodes.
+func (r *rig) newManager(cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
 	r.t.Helper()
-	r.must(r.Ping(r.t.Context()))
+	cfg.Nodes = slices.Clone(cfg.Nodes)
+	if cfg.Nodes == nil {
+		for i := range r.nodes {
+			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeHost(i)})
+		}
+	}
+	for i, n := range cfg.Nodes {
+		if n.Dialer == nil && n.Client == nil {
+			cfg.Nodes[i].Dialer = r.net.DialContext
+		}
+	}
+	m, err := redlock.New(cfg, opts...)
+	require.NoError(r.t, err)
+	r.managers = append(r.managers, m)
+	return m
 }
 
-func (r *rig) must(err error) {
+type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// newClient returns a go-redis client on the rig's network. Its default address is the first node's.
+func (r *rig) newClient(options redis.Options) *redis.Client {
+	options.Addr = cmp.Or(options.Addr, nodeAddress(0))
+	if options.Dialer == nil {
+		options.Dialer = r.net.DialContext
+	}
+	options.Protocol = 2
+	options.DisableIdentity = true
+	// Maintenance notifications would look up the host's name.
+	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	client := redis.NewClient(&options)
+	r.clients = append(r.clients, client)
+	return client
+}
+
+// onClient returns the configuration of a manager whose only node is client.
+func onClient(client redis.UniversalClient) redlock.Config {
+	return redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}}
+}
+
+// A process is a manager on its own host, so that faults can affect it alone.
+type process struct {
+	*redlock.Manager
+	owner string
+	paths []*fakeredis.Path // to each node
+}
+
+func (r *rig) newProcess(cfg redlock.Config) *process {
 	r.t.Helper()
-	if err != nil {
-		r.t.Error(err)
+	host := r.net.NewHost()
+	p := &process{owner: cfg.Owner}
+	for i, n := range r.nodes {
+		p.paths = append(p.paths, host.Path(n))
+		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeHost(i), Dialer: host.DialContext})
+	}
+	p.Manager = r.newManager(cfg)
+	r.t.Cleanup(func() {
+		for _, path := range p.paths {
+			path.Stall(false)
+			path.Reject(false)
+		}
+	})
+	return p
+}
+
+// kill resets the connections of p, as the end of its process does.
+func (p *process) kill() {
+	for _, path := range p.paths {
+		path.Reject(true)
 	}
 }
 
+// freeze leaves the connections of p open and silent, as SIGSTOP does.
+func (p *process) freeze() {
+	for _, path := range p.paths {
+		path.Stall(true)
+	}
+}
+
+// setDistance adds to the round-trip time between p and every node.
+func (p *process) setDistance(roundTrip time.Duration) {
+	for _, path := range p.paths {
+		path.SetDelay(roundTrip/2, roundTrip/2)
+	}
+}
+
+// Calls.
+
+// connect connects the rig's manager to every node.
+func (r *rig) connect() {
+	r.t.Helper()
+	require.NoError(r.t, r.Ping(r.t.Context()))
+}
+
+// mustLock acquires resource with TryLock. Nodes without a delay have all replied when it returns.
 func (r *rig) mustLock(m *redlock.Manager, resource string, opts ...redlock.LockOption) *redlock.Lock {
 	r.t.Helper()
 	lock, err := m.TryLock(r.t.Context(), resource, opts...)
 	if err != nil {
-		r.t.Fatal(err)
+		r.t.Fatalf("TryLock(%q) = %v, want a lock", resource, err)
 	}
-	synctest.Wait() // the nodes beyond the majority have answered
+	synctest.Wait()
 	return lock
 }
 
-// mustUnlock returns when every node has answered.
+// mustUnlock releases lock. Nodes without a delay have all replied when it returns.
 func (r *rig) mustUnlock(lock *redlock.Lock) {
 	r.t.Helper()
-	r.must(lock.Unlock(r.t.Context()))
+	if err := lock.Unlock(r.t.Context()); err != nil {
+		r.t.Fatalf("Unlock of %q = %v, want nil", lock.Resource(), err)
+	}
 	synctest.Wait()
 }
 
-// waitFor has m wait for resource; the lock comes on the channel.
-func (r *rig) waitFor(m *redlock.Manager, resource string, opts ...redlock.LockOption) <-chan *redlock.Lock {
+// lockAsync calls Lock in a new goroutine. If that fails, so does the test, and the channel yields nil.
+func (r *rig) lockAsync(m *redlock.Manager, resource string, opts ...redlock.LockOption) <-chan *redlock.Lock {
 	won := make(chan *redlock.Lock, 1)
 	go func() {
 		lock, err := m.Lock(r.t.Context(), resource, opts...)
 		if err != nil {
-			r.t.Error(err)
+			r.t.Errorf("Lock(%q) = %v, want a lock", resource, err)
 		}
 		won <- lock
 	}()
 	return won
 }
 
-func (r *rig) mustHave(key string, want int) {
+// lockOnBareMajority acquires "a" while a contender briefly occupies the last nodes.
+func (r *rig) lockOnBareMajority(opts ...redlock.LockOption) *redlock.Lock {
+	r.t.Helper()
+	minority := r.nodes[len(r.nodes)/2+1:]
+	each(minority, func(n *fakeredis.Node) { n.Set("a", "contender", time.Minute) })
+	lock := r.mustLock(r.Manager, "a", opts...)
+	each(minority, func(n *fakeredis.Node) { n.Do("DEL", "a") })
+	return lock
+}
+
+// noWork is a function for Do that returns at once.
+func noWork(context.Context, *redlock.Lock) error { return nil }
+
+// Assertions.
+
+// requireKeys requires that exactly want nodes have key.
+func (r *rig) requireKeys(key string, want int) {
 	r.t.Helper()
 	got := 0
 	for _, node := range r.nodes {
@@ -213,64 +300,114 @@ func (r *rig) mustHave(key string, want int) {
 		}
 	}
 	if got != want {
-		r.t.Errorf("%d nodes have %q, want %d", got, key, want)
+		r.t.Fatalf("%d nodes have %q, want %d", got, key, want)
 	}
 }
 
-// keep has the nodes keep the resource a under the token mine, as long as is said:
-// 0 is without expiry. Another has it where that is negative.
-func (r *rig) keep(kept ...time.Duration) {
-	for i, d := range kept {
-		if r.nodes[i].Set("a", "mine", d); d < 0 {
-			r.nodes[i].Set("a", "another's", time.Minute)
+// requireExclusion requires that m cannot acquire "a" while holder is valid. Then it releases holder.
+func (r *rig) requireExclusion(holder *redlock.Lock, m *redlock.Manager, opts ...redlock.LockOption) {
+	r.t.Helper()
+	if _, err := m.TryLock(r.t.Context(), "a", opts...); err == nil && holder.Valid() {
+		r.t.Fatalf("TryLock succeeded although the holder has %v left", holder.Remaining())
+	}
+	_ = holder.Unlock(r.t.Context())
+	advance(time.Second)
+}
+
+// The state of the nodes, and faults.
+
+// setKeys stores "a" with the token "mine" on the first nodes, one for each TTL. A TTL of 0 means
+// no expiry, and a negative one gives the key to another holder.
+func (r *rig) setKeys(ttls ...time.Duration) {
+	for i, ttl := range ttls {
+		if ttl < 0 {
+			r.nodes[i].Set("a", "theirs", time.Minute)
+		} else {
+			r.nodes[i].Set("a", "mine", ttl)
 		}
 	}
 }
 
-// trip is the time of a round trip after slowDown.
-const trip = 2 * time.Millisecond
+// commandCount returns the number of commands that the first node has executed.
+func (r *rig) commandCount() int { return len(r.nodes[0].Commands()) }
 
-func (r *rig) slowDown() {
-	each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(trip/2, trip/2) })
+// countCommands returns the number of commands with that name that a node has executed.
+func countCommands(n *fakeredis.Node, name string) int {
+	return len(slices.DeleteFunc(n.Commands(), func(c fakeredis.Command) bool { return c.Name != name }))
 }
 
-// each does something to some nodes, or other items.
-func each[T any](items []T, do func(T)) {
-	for _, item := range items {
-		do(item)
+// setRoundTrip sets the round-trip time to every node.
+func (r *rig) setRoundTrip(d time.Duration) {
+	each(r.nodes, func(n *fakeredis.Node) { n.SetDelay(d/2, d/2) })
+}
+
+// dropConnections makes the open connections silent, as a NAT that has forgotten them does.
+func (r *rig) dropConnections() {
+	each(r.nodes, func(n *fakeredis.Node) {
+		dead := n.Conns()
+		n.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+			return fakeredis.Action{Drop: slices.Contains(dead, c.Conn)}
+		})
+	})
+}
+
+// clearFaults makes node i reachable and prompt again.
+func (r *rig) clearFaults(i int) {
+	node := r.nodes[i]
+	node.OnCommand(nil)
+	node.SetDelay(0, 0)
+	node.Stall(false)
+	node.Blackhole(false)
+	node.DropReplies(false)
+	node.Resume()
+	if c, err := r.net.DialContext(context.Background(), "tcp", nodeAddress(i)); err != nil {
+		node.Start()
+	} else {
+		_ = c.Close()
 	}
 }
 
-// when is what becomes of the commands of that name. EVAL is any script.
-func when(name string, a fakeredis.Action) func(fakeredis.Command) fakeredis.Action {
+// each calls f for every item.
+func each[T any](items []T, f func(T)) {
+	for _, item := range items {
+		f(item)
+	}
+}
+
+// when returns a function for OnCommand that applies an action to the commands whose name starts
+// with prefix. "EVAL" thus selects every script.
+func when(prefix string, a fakeredis.Action) func(fakeredis.Command) fakeredis.Action {
 	return func(c fakeredis.Command) fakeredis.Action {
-		if strings.HasPrefix(c.Name, name) {
+		if strings.HasPrefix(c.Name, prefix) {
 			return a
 		}
 		return fakeredis.Action{}
 	}
 }
 
-func within(t *testing.T, d time.Duration) context.Context {
+// Contexts and time.
+
+// withTimeout returns a context that is canceled after d, or when the test ends.
+func withTimeout(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func canceled(t *testing.T) context.Context {
+func canceledContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
 }
 
-// passTime moves the bubble's clock, and lets all be done that is due by then.
-func passTime(d time.Duration) {
-	passFor(d)
+// advance moves the bubble's clock by d, and waits until all other goroutines are blocked. Only one
+// goroutine at a time may call it.
+func advance(d time.Duration) {
+	sleep(d)
 	synctest.Wait()
 }
 
-// passFor lets time pass for one goroutine among others: one at a time may wait
-// for them.
-func passFor(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // in bubbles alone: it costs no time
+// sleep blocks the calling goroutine for d of fake time.
+func sleep(d time.Duration) {
+	time.Sleep(d) //nolint:forbidigo // it is only called in bubbles, where it takes no real time
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -17,7 +18,7 @@ import (
 // A release waits for its delayed acquire, although the pool has other connections.
 func TestClient_KeyOrder(t *testing.T) {
 	onClients(t, 3, func(_ *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		var delayed atomic.Bool
 		r.nodes[2].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if strings.HasPrefix(c.Name, "EVAL") && !delayed.Swap(true) {
@@ -26,8 +27,8 @@ func TestClient_KeyOrder(t *testing.T) {
 			return a
 		})
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
-		passTime(100 * time.Millisecond)
-		r.mustHave("a", 0)
+		advance(100 * time.Millisecond)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -48,11 +49,11 @@ func TestCluster_OneVote(t *testing.T) {
 
 // An extension with a shorter TTL leaves the key's TTL unchanged.
 func TestExtend_KeepsLongerTTL(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		passTime(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
+		advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
 		want := r.nodes[0].PTTL("a")
-		r.must(lock.Extend(t.Context(), time.Second))
+		require.NoError(t, lock.Extend(t.Context(), time.Second))
 		if got := r.nodes[0].PTTL("a"); got != want {
 			t.Errorf("PTTL = %v, want %v", got, want)
 		}
@@ -62,12 +63,12 @@ func TestExtend_KeepsLongerTTL(t *testing.T) {
 // A node that lost its data rejects a repair on a connection that stayed open.
 func TestGuard_RejectsRepair(t *testing.T) {
 	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
-		r.must(r.Admit(t.Context()))
+		require.NoError(t, r.Admit(t.Context()))
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].FlushAll()
-		r.must(lock.Extend(t.Context(), 0))
-		passTime(time.Millisecond)
-		r.mustHave("a", 2)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		advance(time.Millisecond)
+		r.requireKeys("a", 2)
 	})
 }
 
@@ -89,6 +90,6 @@ func TestCluster_EmptyHost(t *testing.T) {
 		r.nodes[0].SetMode("cluster")
 		r.nodes[0].OnCommand(when("CLUSTER", fakeredis.Action{Reply: slots}))
 		r.mustLock(r.Manager, "a")
-		r.mustHave("a", 1)
+		r.requireKeys("a", 1)
 	})
 }

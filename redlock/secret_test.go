@@ -10,12 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// mustHide wants none of the secrets in any printing of whatever may hold the node:
+// requireHidden wants none of the secrets in any printing of whatever may hold the node:
 // by each verb, by the handlers of slog, as JSON, and as an encoder of YAML gets it.
-func mustHide(t *testing.T, n redlock.Node, secrets ...string) {
+func requireHidden(t *testing.T, n redlock.Node, secrets ...string) {
 	t.Helper()
 	cfg := redlock.Config{Nodes: []redlock.Node{n}}
 	for _, v := range []any{
@@ -49,9 +51,9 @@ func TestNoFormOfANodeOrAConfigShowsASecret(t *testing.T) {
 		{Host: "h", Username: "us3rname", Password: "passw0rd", TLSConfig: &tls.Config{Certificates: certificates}},
 		{Sentinels: []string{"h:1"}, Master: "m", SentinelUsername: "us3rname", SentinelPassword: "passw0rd"},
 		{Socket: "/s", Credentials: ask},
-		redlock.Client(newClient("redis://us3rname:passw0rd@h:1")),
+		redlock.Client(unusedClient("redis://us3rname:passw0rd@h:1")),
 	} {
-		mustHide(t, n, "passw0rd", "us3rname", "k3ymaterial")
+		requireHidden(t, n, "passw0rd", "us3rname", "k3ymaterial")
 	}
 }
 
@@ -60,7 +62,7 @@ func TestANodeWithAURIWhereAHostBelongsShowsNothingOfIt(t *testing.T) {
 		{Host: "redis://us3rname:passw0rd@h"}, {Host: "us3rname:passw0rd@h", Port: 1}, {Socket: "/s?password=passw0rd"},
 		{Sentinels: []string{"redis://:passw0rd@h"}, Master: "m"},
 	} {
-		if mustHide(t, n, "passw0rd"); n.String() != "invalid node" {
+		if requireHidden(t, n, "passw0rd"); n.String() != "invalid node" {
 			t.Errorf("got %v", n)
 		}
 	}
@@ -74,15 +76,15 @@ func TestANodePrintsAsItsNameWithEveryVerb(t *testing.T) {
 	}
 }
 
-// mustHideItsPassword wants a call to fail, and its error to show no credentials.
-func mustHideItsPassword(t *testing.T, m *redlock.Manager) {
+// requireErrorHidesPassword wants a call to fail, and its error to show no credentials.
+func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
 	t.Helper()
 	for range 2 { // while it connects, and when it is down
 		_, err := m.TryLock(t.Context(), "a")
 		if text := fmt.Sprint(err); err == nil || strings.Contains(text, "s3cret") || strings.Contains(text, "us3r") {
 			t.Errorf("got %v", err)
 		}
-		passTime(soon)
+		advance(cleanupTime)
 	}
 }
 
@@ -93,7 +95,7 @@ func TestAServerThatDoesNotKnowAUTHIsNoReasonToShowThePassword(t *testing.T) {
 		}
 		for _, user := range []string{"", "us3r"} {
 			node := redlock.Node{Host: "10.0.0.1", Username: user, Password: "s3cret"}
-			mustHideItsPassword(t, r.manager(redlock.Config{Nodes: []redlock.Node{node}}))
+			requireErrorHidesPassword(t, r.newManager(redlock.Config{Nodes: []redlock.Node{node}}))
 		}
 	})
 }
@@ -105,8 +107,8 @@ func TestAURIInPlaceOfTheAddressOfAClientIsNotRepeatedInErrors(t *testing.T) {
 	}
 	for _, address := range []string{"redis://us3r:s3cret@h:1", "us3r:s3cret@h:1", "s3cret@h.invalid:1"} {
 		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-			client := redlock.Client(r.client(address, fails))
-			mustHideItsPassword(t, r.manager(redlock.Config{Nodes: []redlock.Node{client}}))
+			client := redlock.Client(r.newClient(redis.Options{Addr: address, Dialer: fails}))
+			requireErrorHidesPassword(t, r.newManager(redlock.Config{Nodes: []redlock.Node{client}}))
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -68,13 +69,13 @@ func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *ri
 			node.Sentinels = append(node.Sentinels, address)
 		}
 		node.Master = "leader"
-		r.Manager = r.manager(redlock.Config{Nodes: []redlock.Node{node}})
+		r.Manager = r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
 		f(t, r, fakes)
 	})
 }
 
-// mustLead wants a lock to be taken on this node and no other.
-func (r *rig) mustLead(node int) {
+// requireMaster wants a lock to be taken on this node and no other.
+func requireMaster(r *rig, node int) {
 	r.t.Helper()
 	r.mustUnlock(r.mustLock(r.Manager, "before"))
 	lock := r.mustLock(r.Manager, "a")
@@ -96,9 +97,9 @@ func TestALockFollowsItsMasterThroughAFailover(t *testing.T) {
 						fakes[1].Do("PUBLISH", "+switch-master", "leader 1 2 3 4")
 						synctest.Wait()
 					} else {
-						passTime(time.Second + time.Millisecond)
+						advance(time.Second + time.Millisecond)
 					}
-					r.mustLead(master)
+					requireMaster(r, master)
 				}
 			})
 		})
@@ -112,8 +113,8 @@ func TestAReplicaThatSentinelNamesVotesOnlyOnceItIsPromoted(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		r.nodes[0].SetRole("master")
-		passTime(time.Second)
-		r.mustLead(0)
+		advance(time.Second)
+		requireMaster(r, 0)
 	})
 }
 
@@ -124,14 +125,14 @@ func TestAMasterThatRefusesWritesAsAReplicaIsLeftAtOnce(t *testing.T) {
 	} {
 		t.Run(answer[:8], func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
-				r.connected()
+				r.connect()
 				synctest.Wait() // the Sentinels have been asked, and will be after a second
 				r.nodes[0].FailWith("SET", answer)
 				for _, f := range fakes {
 					f.name(1, 1)
 				}
 				synctest.Wait()
-				r.mustLead(1) // no time has passed
+				requireMaster(r, 1) // no time has passed
 			})
 		})
 	}
@@ -157,9 +158,9 @@ func TestTheNewestConfigurationIsBelievedAndWithoutEpochsTheOneThatMostSentinels
 				if row.dead >= 0 {
 					fakes[row.dead].Kill()
 				}
-				r.mustLead(row.want)
-				passTime(10 * time.Second)
-				r.mustLead(row.want)
+				requireMaster(r, row.want)
+				advance(10 * time.Second)
+				requireMaster(r, row.want)
 			})
 		})
 	}
@@ -171,15 +172,15 @@ func TestASentinelThatIsLeftAloneWithAnOlderMasterIsNeverBelieved(t *testing.T) 
 		for _, f := range fakes {
 			f.name(0, 5)
 		}
-		r.mustLead(0)
-		passTime(2 * time.Second)
+		requireMaster(r, 0)
+		advance(2 * time.Second)
 		fakes[0].Kill()
 		fakes[1].Kill()
 		fakes[2].name(1, 4)
-		passTime(10 * time.Minute)
-		r.mustLead(0)
+		advance(10 * time.Minute)
+		requireMaster(r, 0)
 		r.nodes[0].KillClients()
-		passTime(time.Second)
+		advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(fmt.Sprint(err), "reports 10.0.0.2:6379") {
 			t.Errorf("without a connection: got %v", err)
@@ -196,18 +197,18 @@ func TestSentinelsThatAreDownEndNothingAndAreHeardAgainWithinASecond(t *testing.
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
-				r.connected()
+				r.connect()
 				for _, f := range fakes {
 					fault[0](f)
 				}
-				passTime(time.Minute)
-				r.mustLead(0)
+				advance(time.Minute)
+				requireMaster(r, 0)
 				for _, f := range fakes {
 					f.name(1, 1)
 					fault[1](f)
 				}
-				passTime(2 * time.Second)
-				r.mustLead(1)
+				advance(2 * time.Second)
+				requireMaster(r, 1)
 			})
 		})
 	}
@@ -221,17 +222,17 @@ func TestSentinelsHaveAUserAndAPasswordOfTheirOwn(t *testing.T) {
 			f.SetPassword("none of ours")
 			f.SetUser("me", "sesame")
 		}
-		r.connected()
+		r.connect()
 	})
 }
 
 func TestSilentSentinelsHoldUpNoCloseWhoseContextHasEnded(t *testing.T) {
 	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
-		r.mustLead(0)
+		requireMaster(r, 0)
 		for _, f := range fakes {
 			f.Pause()
 		}
-		passTime(1050 * time.Millisecond) // they are being asked
-		r.must(r.Close(canceled(t)))
+		advance(1050 * time.Millisecond) // they are being asked
+		require.NoError(t, r.Close(canceledContext(t)))
 	})
 }

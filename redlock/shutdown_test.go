@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -22,25 +23,25 @@ func TestClose_CanceledWorkers(t *testing.T) {
 	} {
 		for step := range 12 {
 			t.Run(fmt.Sprint(name, "/", step), func(t *testing.T) {
-				onBoth(t, 3, func(t *testing.T, r *rig) {
-					r.connected()
-					r.slowDown()
+				onBothTransports(t, 3, func(t *testing.T, r *rig) {
+					r.connect()
+					r.setRoundTrip(rtt)
 					ctx, cancel := context.WithCancel(t.Context())
 					var workers sync.WaitGroup
 					for i := range 16 {
 						workers.Go(func() {
-							passFor(time.Duration(i) * trip / 16)
+							sleep(time.Duration(i) * rtt / 16)
 							for ctx.Err() == nil {
 								_ = r.Do(ctx, fmt.Sprint("job", i), func(ctx context.Context, _ *redlock.Lock) error {
-									<-within(t, trip).Done()
+									<-withTimeout(t, rtt).Done()
 									return ctx.Err()
 								}, opts...)
 							}
 						})
 					}
-					passFor(5*trip + time.Duration(step)*trip/2)
+					sleep(5*rtt + time.Duration(step)*rtt/2)
 					cancel()
-					r.must(r.Close(t.Context()))
+					require.NoError(t, r.Close(t.Context()))
 					workers.Wait()
 					for _, node := range r.nodes {
 						if keys := node.Keys(); len(keys) > 0 {
@@ -79,14 +80,14 @@ func TestDo_NoExpiryReset(t *testing.T) {
 				if !happened() {
 					t.Fatal("no connection was reset")
 				}
-				passTime(time.Second)
+				advance(time.Second)
 				if r.nodes[0].Exists("a") && (ran || r.nodes[0].PTTL("a") <= 0) {
 					t.Errorf("the key is left with the TTL %v", r.nodes[0].PTTL("a"))
 				}
-				passTime(10 * time.Second) // the key of an acquire without a reply expires
+				advance(10 * time.Second) // the key of an acquire without a reply expires
 			}
 			t.Run(fmt.Sprint(k, "/", executed), func(t *testing.T) {
-				onBoth(t, 1, test)
+				onBothTransports(t, 1, test)
 				bubble(t, 1, shortTimeout, test)
 			})
 		}
@@ -100,18 +101,18 @@ func TestUnlock_NoExpiryNextUser(t *testing.T) {
 			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 				host := r.net.NewHost()
 				host.Path(r.nodes[0]).SetDelay(50*time.Millisecond, 50*time.Millisecond)
-				m := r.manager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: host.DialContext}}})
+				m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: host.DialContext}}})
 				lock := r.mustLock(m, "a", jobToken, redlock.WithNoExpiry())
 				resetAt(r.nodes[0], k, true)
 				released := make(chan error, 1)
 				go func() { released <- lock.Unlock(t.Context()) }()
 				for r.nodes[0].Exists("a") {
-					passFor(time.Millisecond)
+					sleep(time.Millisecond)
 				}
 				r.nodes[0].Set("a", "job", 0)
-				r.must(<-released)
-				passTime(time.Minute)
-				r.mustHave("a", 1)
+				require.NoError(t, <-released)
+				advance(time.Minute)
+				r.requireKeys("a", 1)
 			})
 		})
 	}
@@ -121,13 +122,13 @@ func TestUnlock_NoExpiryNextUser(t *testing.T) {
 func TestClose_HungNode(t *testing.T) {
 	for name, connected := range map[string]bool{"before the handshake": false, "after it": true} {
 		t.Run(name, func(t *testing.T) {
-			onBoth(t, 3, func(t *testing.T, r *rig) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				if connected {
 					r.mustUnlock(r.mustLock(r.Manager, "a"))
 				}
 				r.nodes[2].Pause()
 				if connected {
-					r.connected()
+					r.connect()
 				} else {
 					r.mustUnlock(r.mustLock(r.Manager, "a"))
 					r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
@@ -137,8 +138,8 @@ func TestClose_HungNode(t *testing.T) {
 					t.Errorf("Close = %v after %v", err, time.Since(start))
 				}
 				r.nodes[2].Resume()
-				passTime(time.Second)
-				r.mustHave("a", 0)
+				advance(time.Second)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -149,16 +150,16 @@ func TestClose_AfterStall(t *testing.T) {
 	for _, stall := range []time.Duration{1500 * time.Millisecond, 7 * time.Second} {
 		for name, opts := range map[string][]redlock.LockOption{"generated": nil, "token": {jobToken}} {
 			t.Run(fmt.Sprint(stall, "/", name), func(t *testing.T) {
-				onBoth(t, 3, func(t *testing.T, r *rig) {
+				onBothTransports(t, 3, func(t *testing.T, r *rig) {
 					r.nodes[2].Deny("client|kill")
-					r.connected()
+					r.connect()
 					r.nodes[2].Pause()
 					r.mustUnlock(r.mustLock(r.Manager, "a", append(opts, redlock.WithTTL(time.Minute))...))
-					passTime(stall)
+					advance(stall)
 					r.nodes[2].Resume()
-					passTime(7 * time.Second) // the keys of a token are collected
-					r.mustHave("a", 0)
-					r.must(r.Close(t.Context()))
+					advance(7 * time.Second) // the keys of a token are collected
+					r.requireKeys("a", 0)
+					require.NoError(t, r.Close(t.Context()))
 				})
 			})
 		}
@@ -167,7 +168,7 @@ func TestClose_AfterStall(t *testing.T) {
 
 // Close reports the keys on a node that does not reply.
 func TestClose_UnconfirmedKeys(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		r.nodes[2].Blackhole(true)
 		if err := r.Close(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
@@ -178,15 +179,13 @@ func TestClose_UnconfirmedKeys(t *testing.T) {
 
 // A deferred Close releases the locks and succeeds although its context is canceled.
 func TestClose_CanceledContext(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
-		r.slowDown()
-		r.must(r.Close(canceled(t)))
-		r.mustHave("a", 0)
+		r.setRoundTrip(rtt)
+		require.NoError(t, r.Close(canceledContext(t)))
+		r.requireKeys("a", 0)
 	})
 }
-
-var permanent = []redlock.LockOption{jobToken, redlock.WithNoExpiry()}
 
 // firstScript applies an action to the next script that a node receives.
 func firstScript(node *fakeredis.Node, action fakeredis.Action) {
@@ -208,22 +207,22 @@ func TestDo_NoExpiryOutage(t *testing.T) {
 	} {
 		for _, outage := range []time.Duration{time.Second, 3 * time.Second} {
 			t.Run(fmt.Sprint(name, "/", outage), func(t *testing.T) {
-				onBoth(t, 1, func(t *testing.T, r *rig) {
+				onBothTransports(t, 1, func(t *testing.T, r *rig) {
 					n := r.nodes[0]
-					r.connected()
+					r.connect()
 					n.SetDelay(0, 10*time.Millisecond)
 					var faults sync.WaitGroup
 					faults.Go(func() {
 						for n.PTTL("a") != -1 {
-							passFor(time.Millisecond)
+							sleep(time.Millisecond)
 						}
 						heal := fault(n)
-						passFor(outage)
+						sleep(outage)
 						heal()
 					})
-					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, permanent...)
+					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, permanentJob...)
 					faults.Wait()
-					passTime(20 * time.Second)
+					advance(20 * time.Second)
 					if n.Exists("a") {
 						t.Errorf("Do = %v, and the key remains with the TTL %v", err, n.PTTL("a"))
 					}
@@ -237,14 +236,14 @@ func TestDo_NoExpiryOutage(t *testing.T) {
 func TestTryLock_NoExpiryCanceled(t *testing.T) {
 	for _, delay := range []time.Duration{time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
-			onBoth(t, 1, func(t *testing.T, r *rig) {
-				r.connected()
+			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+				r.connect()
 				r.nodes[0].SetDelay(0, delay)
-				if _, err := r.TryLock(within(t, delay*3/2), "a", permanent...); err == nil || r.nodes[0].PTTL("a") > 0 {
+				if _, err := r.TryLock(withTimeout(t, delay*3/2), "a", permanentJob...); err == nil || r.nodes[0].PTTL("a") > 0 {
 					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
 				}
-				passTime(time.Second)
-				r.mustHave("a", 0)
+				advance(time.Second)
+				r.requireKeys("a", 0)
 			})
 		})
 	}
@@ -252,27 +251,27 @@ func TestTryLock_NoExpiryCanceled(t *testing.T) {
 
 // The retries of a failed Unlock stop when the manager takes the lock over, and so spare its next user.
 func TestUnlock_NoExpiryTakeover(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanent...)
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{Reply: "-BUSY Redis is busy running a script\r\n"})
 		if first.Unlock(t.Context()) == nil {
 			t.Fatal("setup: Unlock succeeded")
 		}
-		r.mustUnlock(r.mustLock(r.Manager, "a", permanent...))
-		next := r.mustLock(r.manager(redlock.Config{}), "a", jobToken)
-		passTime(time.Second)
+		r.mustUnlock(r.mustLock(r.Manager, "a", permanentJob...))
+		next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
+		advance(time.Second)
 		r.mustUnlock(next)
 	})
 }
 
 // The token's next user is kept out while a delayed release may still reach its key.
 func TestUnlock_NoExpiryDelayed(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanent...)
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{Delay: 2500 * time.Millisecond})
 		_ = first.Unlock(t.Context())
-		next := <-r.waitFor(r.manager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
-		passTime(20 * time.Second)
+		next := <-r.lockAsync(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
+		advance(20 * time.Second)
 		r.mustUnlock(next)
 	})
 }
@@ -280,10 +279,10 @@ func TestUnlock_NoExpiryDelayed(t *testing.T) {
 // Close reports a key that an Unlock without a reply has left to expire.
 func TestClose_RetiredKey(t *testing.T) {
 	onClients(t, 1, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", permanent...)
+		lock := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{DropReply: true})
 		_ = lock.Unlock(t.Context())
-		passTime(6 * time.Second)
+		advance(6 * time.Second)
 		if err := r.Close(t.Context()); err == nil || r.nodes[0].PTTL("a") <= 0 {
 			t.Errorf("Close = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
 		}
@@ -292,12 +291,12 @@ func TestClose_RetiredKey(t *testing.T) {
 
 // A reset during Close leaves no key without expiry, and its release needs no permission for EVAL.
 func TestClose_NoExpiryReset(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("eval")
-		r.mustLock(r.Manager, "a", permanent...)
+		r.mustLock(r.Manager, "a", permanentJob...)
 		resetAt(r.nodes[0], 1, false)
-		r.must(r.Close(t.Context()))
-		r.mustHave("a", 0)
+		require.NoError(t, r.Close(t.Context()))
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -310,7 +309,7 @@ func TestUnlock_Crowd(t *testing.T) {
 		}
 		r.nodes[0].Pause()
 		start := time.Now()
-		ctx := within(t, 200*time.Millisecond)
+		ctx := withTimeout(t, 200*time.Millisecond)
 		var callers sync.WaitGroup
 		for _, lock := range locks {
 			callers.Go(func() { _ = lock.Unlock(ctx) })
@@ -325,19 +324,19 @@ func TestUnlock_Crowd(t *testing.T) {
 // Successive uses of a token do not leave keys without expiry that add up to a majority.
 func TestUnlock_NoExpiryLeftovers(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanent...)
+		first := r.mustLock(r.Manager, "a", permanentJob...)
 		r.nodes[0].Kill()
-		passTime(time.Second)
+		advance(time.Second)
 		r.mustUnlock(first)
-		second := r.mustLock(r.Manager, "a", permanent...)
+		second := r.mustLock(r.Manager, "a", permanentJob...)
 		r.nodes[1].Kill()
-		passTime(time.Second)
+		advance(time.Second)
 		if second.Unlock(t.Context()) == nil {
 			t.Error("Unlock succeeded although two nodes have the key")
 		}
 		r.nodes[0].Start()
 		r.nodes[1].Start()
-		passTime(10 * time.Second)
-		r.mustHave("a", 0)
+		advance(10 * time.Second)
+		r.requireKeys("a", 0)
 	})
 }

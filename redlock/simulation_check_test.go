@@ -94,7 +94,7 @@ func (s *simulation) monitor() (stop func()) {
 	go func() {
 		defer close(done)
 		for ctx.Err() == nil {
-			passTime(simCheckInterval)
+			advance(simCheckInterval)
 			s.locked(s.checkHoldsLocked)
 			s.locked(s.checkClearedLocked)
 			s.locked(s.checkReleasedLocked)
@@ -213,7 +213,7 @@ func (s *simulation) checkClearedLocked() {
 // checkRecovery runs after the workload and all faults have ended, and closes
 // the remaining processes.
 func (s *simulation) checkRecovery() {
-	passTime(2 * simMaxTTL)          // delayed commands may still create keys
+	advance(2 * simMaxTTL)           // delayed commands may still create keys
 	for _, r := range s.unanswered { // as WithToken documents
 		if lock, err := r.process.Resume(s.t.Context(), r.resource, r.token); err == nil {
 			_ = lock.Unlock(s.t.Context())
@@ -221,11 +221,11 @@ func (s *simulation) checkRecovery() {
 	}
 	s.locked(s.checkEmptyLocked)
 	for _, p := range s.processes {
-		lock, err := p.Lock(within(s.t, simMaxTTL), "r0")
+		lock, err := p.Lock(withTimeout(s.t, simMaxTTL), "r0")
 		if err == nil {
 			err = lock.Unlock(s.t.Context())
 		}
-		err = errors.Join(err, p.Close(within(s.t, time.Minute)))
+		err = errors.Join(err, p.Close(withTimeout(s.t, time.Minute)))
 		if err != nil {
 			s.locked(func() { s.failLocked(simCleanup, "%s has not recovered: %v", p.name, err) })
 		}

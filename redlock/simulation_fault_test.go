@@ -135,15 +135,15 @@ func (s *simulation) partition(rng simRand, p *simProcess) (heal func()) {
 
 func (s *simulation) injectPathFaults(rng simRand, slot int) {
 	calm := simPick(rng, time.Second, 4*time.Second, simLength)
-	for passFor(rng.upTo(calm)); s.running(); passFor(rng.upTo(calm)) {
+	for sleep(rng.upTo(calm)); s.running(); sleep(rng.upTo(calm)) {
 		heal := s.partition(rng, s.process(slot))
-		passFor(rng.upTo(16 * time.Second))
+		sleep(rng.upTo(16 * time.Second))
 		heal()
 	}
 }
 
 func (s *simulation) injectCrashes(rng simRand) {
-	for passFor(rng.upTo(simLength)); s.running(); passFor(rng.upTo(simLength)) {
+	for sleep(rng.upTo(simLength)); s.running(); sleep(rng.upTo(simLength)) {
 		s.replace(simCrashSlot)
 	}
 }
@@ -166,9 +166,9 @@ func (s *simulation) rollingRestart(rng simRand) {
 			return
 		}
 		s.stopNode(s.nodes[i])
-		passFor(simPick(rng, rng.upTo(simMaxTTL), simMaxTTL+time.Second))
+		sleep(simPick(rng, rng.upTo(simMaxTTL), simMaxTTL+time.Second))
 		s.startNode(s.nodes[i])
-		passFor(rng.upTo(4 * time.Second))
+		sleep(rng.upTo(4 * time.Second))
 	}
 }
 
@@ -204,12 +204,12 @@ func (s *simulation) disturbMinority(rng simRand) {
 	var heals []func()
 	for _, i := range rng.Perm(len(s.nodes))[:rng.IntN(s.quorum())] {
 		heals = append(heals, s.disturbNode(rng, s.nodes[i]))
-		passFor(rng.upTo(time.Second))
+		sleep(rng.upTo(time.Second))
 	}
-	passFor(rng.upTo(16 * time.Second))
+	sleep(rng.upTo(16 * time.Second))
 	for _, heal := range heals {
 		heal()
-		passFor(rng.upTo(time.Second))
+		sleep(rng.upTo(time.Second))
 	}
 }
 
@@ -217,7 +217,7 @@ func (s *simulation) disturbNode(rng simRand, n *simNode) (heal func()) {
 	if rng.chance(0.15) {
 		s.stopNode(n)
 		return func() {
-			passFor(4 * time.Second) // calls that counted the node's vote have returned
+			sleep(4 * time.Second) // calls that counted the node's vote have returned
 			if s.canWipe(n) {
 				s.wipeNode(n)
 			}

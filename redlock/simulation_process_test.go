@@ -105,7 +105,7 @@ func (s *simulation) closePools() {
 	for _, client := range s.pools {
 		_ = client.Close()
 	}
-	passFor(10 * time.Second) // go-redis does not wait for its background dials
+	sleep(10 * time.Second) // go-redis does not wait for its background dials
 }
 
 // lacksBarrier reports whether p cannot kill its broken connections to n.
@@ -134,5 +134,5 @@ func (s *simulation) replace(slot int) {
 	s.locked(func() { s.processes[slot] = next })
 	s.logf("%s crashes", old.name)
 	old.host.Crash()
-	_ = old.Close(canceled(s.t)) // stops its goroutines; no release reaches a node
+	_ = old.Close(canceledContext(s.t)) // stops its goroutines; no release reaches a node
 }

@@ -61,19 +61,19 @@ func simulateProgress(t *testing.T, seed uint64) {
 		waiting: make(map[*process]int), away: make(map[*process]bool), held: make(map[*redlock.Lock]bool),
 	}
 	for _, n := range p.nodes {
-		n.SetDelay(rng.upTo(trip/2), rng.upTo(trip/2))
-		n.SetJitter(trip / 4)
+		n.SetDelay(rng.upTo(rtt/2), rng.upTo(rtt/2))
+		n.SetJitter(rtt / 4)
 		n.AdvanceClock(rng.upTo(48*time.Hour) - 12*time.Hour)
 		n.OnCommand(p.checkNoTime)
 	}
-	ctx := within(t, progressLength)
+	ctx := withTimeout(t, progressLength)
 	var tasks sync.WaitGroup
 	spawn := func(f func(simRand)) {
 		own := rng.fork()
 		tasks.Go(func() { f(own) })
 	}
 	for i := range 8 {
-		proc := p.process(redlock.Config{TTL: progressTTL, Owner: strconv.Itoa(i)})
+		proc := p.newProcess(redlock.Config{TTL: progressTTL, Owner: strconv.Itoa(i)})
 		proc.setDistance(rng.upTo(4 * time.Millisecond))
 		for range simPick(rng, 1, 1, 3) {
 			spawn(func(rng simRand) { p.work(ctx, rng, proc) })
@@ -83,7 +83,7 @@ func simulateProgress(t *testing.T, seed uint64) {
 		}
 	}
 	spawn(func(rng simRand) { p.harmNodes(ctx, rng) })
-	for p.lastEvent = time.Now(); ctx.Err() == nil && !t.Failed(); passTime(progressCheck) {
+	for p.lastEvent = time.Now(); ctx.Err() == nil && !t.Failed(); advance(progressCheck) {
 		p.check()
 	}
 	tasks.Wait()
@@ -114,7 +114,7 @@ func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
 	if p.permits > 0 {
 		opts = append(opts, redlock.WithPermits(p.permits))
 	}
-	for ; ctx.Err() == nil; passFor(rng.upTo(100 * time.Millisecond)) {
+	for ; ctx.Err() == nil; sleep(rng.upTo(100 * time.Millisecond)) {
 		waiting, cancel := context.WithTimeout(ctx, simPick(rng, time.Minute, rng.upTo(time.Second)))
 		p.locked(func() { p.waiting[proc]++ })
 		lock, err := proc.Lock(waiting, "a", opts...)
@@ -122,7 +122,7 @@ func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
 		p.locked(func() { p.waiting[proc]-- })
 		if err == nil {
 			p.acquired(lock)
-			passFor(rng.upTo(200 * time.Millisecond))
+			sleep(rng.upTo(200 * time.Millisecond))
 			_ = lock.Unlock(context.Background())
 		}
 	}
@@ -146,7 +146,7 @@ func (p *progress) acquired(lock *redlock.Lock) {
 
 // harm kills or freezes a process for the rest of the run.
 func (p *progress) harm(ctx context.Context, rng simRand, proc *process) {
-	passFor(time.Duration(rng.Int64N(int64(2 * progressLength))))
+	sleep(time.Duration(rng.Int64N(int64(2 * progressLength))))
 	if ctx.Err() != nil {
 		return
 	}
@@ -167,7 +167,7 @@ func (p *progress) harm(ctx context.Context, rng simRand, proc *process) {
 // harmNodes kills a minority, and loses the messages of any node for a while.
 func (p *progress) harmNodes(ctx context.Context, rng simRand) {
 	minority := p.nodes[:len(p.nodes)/2]
-	for ; ctx.Err() == nil; passFor(rng.upTo(2 * time.Second)) {
+	for ; ctx.Err() == nil; sleep(rng.upTo(2 * time.Second)) {
 		if len(minority) > 0 && rng.chance(0.2) {
 			p.locked(func() { p.excuseLocked(false) })
 			minority[0].Kill()

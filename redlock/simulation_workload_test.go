@@ -74,7 +74,7 @@ func (s *simulation) randomRequest(rng simRand, slot int) simRequest {
 
 // runWorker acquires and uses one lock after another.
 func (s *simulation) runWorker(rng simRand, slot int) {
-	for passFor(rng.upTo(time.Second)); s.running(); passFor(rng.upTo(4 * time.Second)) {
+	for sleep(rng.upTo(time.Second)); s.running(); sleep(rng.upTo(4 * time.Second)) {
 		r := s.randomRequest(rng, slot)
 		reserve := time.Duration(0)
 		if !s.runRequest(rng.fork(), r) {
@@ -87,7 +87,7 @@ func (s *simulation) runWorker(rng simRand, slot int) {
 // runRequest reports whether the request's token is free for other processes.
 func (s *simulation) runRequest(rng simRand, r simRequest) (free bool) {
 	p := r.process
-	ctx := within(s.t, rng.upTo(4*time.Second))
+	ctx := withTimeout(s.t, rng.upTo(4*time.Second))
 	if r.renewed && rng.chance(0.2) {
 		err := p.Do(ctx, r.resource, func(_ context.Context, lock *redlock.Lock) error {
 			s.use(rng, s.acquired(r, lock))
@@ -121,10 +121,10 @@ func (s *simulation) runRequest(rng simRand, r simRequest) (free bool) {
 // use holds a lock for a while and makes random calls on it.
 func (s *simulation) use(rng simRand, h *simHold) {
 	if h.renewed && rng.chance(0.2) { // long enough to depend on renewal
-		<-h.Context(within(s.t, 2*simMaxTTL)).Done()
+		<-h.Context(withTimeout(s.t, 2*simMaxTTL)).Done()
 	}
-	for passFor(rng.upTo(s.holdTime)); h.Valid() && rng.chance(0.6); passFor(rng.upTo(s.holdTime)) {
-		ctx := within(s.t, rng.upTo(2*time.Second))
+	for sleep(rng.upTo(s.holdTime)); h.Valid() && rng.chance(0.6); sleep(rng.upTo(s.holdTime)) {
+		ctx := withTimeout(s.t, rng.upTo(2*time.Second))
 		start := time.Now()
 		switch rng.IntN(4) {
 		case 0:
@@ -164,7 +164,7 @@ func (s *simulation) detach(rng simRand, h *simHold) bool {
 // resume continues h in another process. It returns nil if that fails.
 func (s *simulation) resume(rng simRand, h *simHold) *simHold {
 	s.logf("%s is detached", h.name())
-	passFor(rng.upTo(200 * time.Millisecond))
+	sleep(rng.upTo(200 * time.Millisecond))
 	r := h.simRequest
 	r.process = s.peer(rng, h.process)
 	r.resumes = h
@@ -186,7 +186,7 @@ func (s *simulation) unlock(h *simHold) error {
 	s.logf("%s calls Unlock", h.name())
 	err := h.Unlock(s.t.Context())
 	for h.ttl == 0 && errors.Is(err, redlock.ErrNoQuorum) && time.Since(s.start) < 3*simLength {
-		passFor(time.Second)
+		sleep(time.Second)
 		err = h.Unlock(s.t.Context())
 	}
 	s.logf("%s Unlock: %v", h.name(), err)
@@ -199,7 +199,7 @@ func (s *simulation) unlock(h *simHold) error {
 // runJobs starts short-lived processes, as cron does. Each makes one attempt on
 // a resource of its own and exits.
 func (s *simulation) runJobs(rng simRand) {
-	for passFor(rng.upTo(time.Second)); s.running(); passFor(time.Second + rng.upTo(4*time.Second)) {
+	for sleep(rng.upTo(time.Second)); s.running(); sleep(time.Second + rng.upTo(4*time.Second)) {
 		p := s.newProcess(simPick(rng, s.services...))
 		r := newSimRequest(p, "job-"+p.name, p.service.safeTTL)
 		r.token = simPick(rng, "", "private-"+p.name)
@@ -207,7 +207,7 @@ func (s *simulation) runJobs(rng simRand) {
 			_ = p.Ping(s.t.Context()) // connect before the partition
 			heal := s.partition(rng, p)
 			s.spawn(rng, func(rng simRand) {
-				passFor(rng.upTo(8 * time.Second))
+				sleep(rng.upTo(8 * time.Second))
 				heal()
 			})
 		}
@@ -219,7 +219,7 @@ func (s *simulation) runJobs(rng simRand) {
 		if err == nil {
 			s.acquired(r, lock)
 		}
-		passFor(rng.upTo(500 * time.Millisecond))
+		sleep(rng.upTo(500 * time.Millisecond))
 		err = p.Close(s.t.Context())
 		s.logf("%s Close: %v", p.name, err)
 		if err == nil {

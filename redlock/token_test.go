@@ -13,11 +13,12 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// managerWithCut returns a manager that cannot dial one node while cut is set.
-func (r *rig) managerWithCut(node int, cut *atomic.Bool) *redlock.Manager {
+// newPartitionedManager returns a manager that cannot dial one node while cut is set.
+func newPartitionedManager(r *rig, node int, cut *atomic.Bool) *redlock.Manager {
 	var cfg redlock.Config
 	for i := range r.nodes {
 		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprintf("10.0.0.%d", i+1)})
@@ -28,23 +29,23 @@ func (r *rig) managerWithCut(node int, cut *atomic.Bool) *redlock.Manager {
 		}
 		return r.net.DialContext(ctx, network, address)
 	}
-	return r.manager(cfg)
+	return r.newManager(cfg)
 }
 
 // A manager that reconnects does not delete the key of the next user of its token.
 func TestWithToken_NextUser(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]redlock.LockOption{
+	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
 		"TTL": redlock.WithTTL(time.Minute), "no expiry": redlock.WithNoExpiry(),
 	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
 		var cut atomic.Bool
-		first := r.mustLock(r.managerWithCut(1, &cut), "a", redlock.WithToken("job"), expiry)
+		first := r.mustLock(newPartitionedManager(r, 1, &cut), "a", redlock.WithToken("job"), expiry)
 		cut.Store(true)
 		r.nodes[1].StartEmpty()
 		r.mustUnlock(first)
 		second := r.lockOnBareMajority(redlock.WithToken("job"), expiry)
 		cut.Store(false)
 		for range 50 {
-			passTime(100 * time.Millisecond)
+			advance(100 * time.Millisecond)
 			if !r.nodes[1].Exists("a") {
 				t.Fatal("the next user's key was deleted")
 			}
@@ -56,7 +57,7 @@ func TestWithToken_NextUser(t *testing.T) {
 // No release follows an unanswered acquire, which may yet find the next user's key.
 func TestWithToken_DelayedAcquire(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		delayed, deliver := r.nodes[1].Conns()[0], make(chan struct{})
 		r.nodes[1].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if c.Conn == delayed {
@@ -65,53 +66,53 @@ func TestWithToken_DelayedAcquire(t *testing.T) {
 			return a
 		})
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("job")))
-		r.mustLock(r.manager(redlock.Config{}), "a", redlock.WithToken("job"))
+		r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithToken("job"))
 		close(deliver)
-		passTime(time.Second)
-		r.mustHave("a", 3)
+		advance(time.Second)
+		r.requireKeys("a", 3)
 	})
 }
 
 // A manager can reuse its token at once after an Unlock that failed.
 func TestWithToken_AfterFailedUnlock(t *testing.T) {
-	onBoth(t, 1, func(t *testing.T, r *rig) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
 		r.nodes[0].Kill()
 		if err := first.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
 			t.Fatalf("got %v, want ErrNoQuorum", err)
 		}
 		r.nodes[0].Start()
-		passTime(3 * time.Second)
+		advance(3 * time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("job")))
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
 // Nothing is released while a lock is live, even on a node whose grant was lost.
 func TestRelease_NotWhileLive(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		r.nodes[2].OnCommand(when("SET", fakeredis.Action{CutReply: true}))
 		lock := r.mustLock(r.Manager, "a")
-		passTime(3 * time.Second)
-		r.mustHave("a", 3)
+		advance(3 * time.Second)
+		r.requireKeys("a", 3)
 		r.mustUnlock(lock)
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 	})
 }
 
 // Close names the nodes on which a caller-chosen token may have left a key.
 func TestClose_AbandonedKeys(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour)); err == nil {
 			t.Fatal("acquired without a majority")
 		}
-		passTime(5 * time.Second)
+		advance(5 * time.Second)
 		each(r.nodes[:2], (*fakeredis.Node).Resume)
-		passTime(5 * time.Second)
-		r.mustHave("a", 2)
+		advance(5 * time.Second)
+		r.requireKeys("a", 2)
 		if err := r.Close(t.Context()); !strings.HasSuffix(fmt.Sprint(err), nodeAddress(0)+", "+nodeAddress(1)) {
 			t.Errorf("got %v, want the two nodes", err)
 		}
@@ -120,19 +121,17 @@ func TestClose_AbandonedKeys(t *testing.T) {
 
 // Any string is a lock, whatever its length.
 func TestLock_LongForeignValue(t *testing.T) {
-	onBoth(t, 3, func(t *testing.T, r *rig) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, func(n *fakeredis.Node) { n.Set("a", strings.Repeat("x", 100_000), 5*time.Second) })
 		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrTaken) {
 			t.Errorf("got %v, want ErrTaken", err)
 		}
 		_, err := r.Lock(t.Context(), "a")
-		r.must(err)
+		require.NoError(t, err)
 	})
 }
 
-var jobToken = redlock.WithToken("job")
-
-func (r *rig) failUnlock(l *redlock.Lock) {
+func failUnlock(r *rig, l *redlock.Lock) {
 	each(r.nodes, (*fakeredis.Node).Kill)
 	if l.Unlock(r.t.Context()) == nil {
 		r.t.Fatal("setup: Unlock succeeded")
@@ -140,35 +139,26 @@ func (r *rig) failUnlock(l *redlock.Lock) {
 	each(r.nodes, (*fakeredis.Node).Start)
 }
 
-func (r *rig) mustExclude(holder *redlock.Lock, m *redlock.Manager, opts ...redlock.LockOption) {
-	r.t.Helper()
-	if _, err := m.TryLock(r.t.Context(), "a", opts...); err == nil && holder.Valid() {
-		r.t.Errorf("two holders; the first has %v left", holder.Remaining())
-	}
-	_ = holder.Unlock(r.t.Context())
-	passTime(time.Second)
-}
-
 // A failed Unlock gives no right to the next user's key.
 func TestWithToken_TakeoverAfterTTL(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", jobToken)
-		passTime(50 * time.Second)
-		r.failUnlock(l)
-		passTime(30 * time.Second)
-		r.mustExclude(r.mustLock(r.manager(redlock.Config{}), "a", jobToken), r.Manager, jobToken)
+		advance(50 * time.Second)
+		failUnlock(r, l)
+		advance(30 * time.Second)
+		r.requireExclusion(r.mustLock(r.newManager(redlock.Config{}), "a", jobToken), r.Manager, jobToken)
 	})
 }
 
 // A later successful Unlock ends the right to take over.
 func TestWithToken_TakeoverNoExpiry(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.failUnlock(r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()))
-		passTime(3500 * time.Millisecond)
+		failUnlock(r, r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()))
+		advance(3500 * time.Millisecond)
 		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()))
-		b := r.mustLock(r.manager(redlock.Config{}), "a", jobToken, redlock.WithNoExpiry())
-		passTime(time.Minute)
-		r.mustExclude(b, r.Manager, jobToken, redlock.WithNoExpiry())
+		b := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithNoExpiry())
+		advance(time.Minute)
+		r.requireExclusion(b, r.Manager, jobToken, redlock.WithNoExpiry())
 	})
 }
 
@@ -176,31 +166,31 @@ func TestWithToken_TakeoverNoExpiry(t *testing.T) {
 func TestWithToken_RepeatedUnlock(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry())
-		r.failUnlock(first)
-		passTime(3500 * time.Millisecond)
-		r.must(r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()).Detach())
-		b, err := r.manager(redlock.Config{}).Resume(t.Context(), "a", "job")
+		failUnlock(r, first)
+		advance(3500 * time.Millisecond)
+		require.NoError(t, r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()).Detach())
+		b, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", "job")
 		if err != nil {
 			t.Fatal(err)
 		}
 		_ = first.Unlock(t.Context())
-		r.mustExclude(b, r.manager(redlock.Config{}))
+		r.requireExclusion(b, r.newManager(redlock.Config{}))
 	})
 }
 
 // A refused attempt with the holder's token does not harm the holder.
 func TestWithToken_RefusedAttempt(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		other := r.manager(redlock.Config{})
-		r.must(other.Ping(t.Context()))
+		other := r.newManager(redlock.Config{})
+		require.NoError(t, other.Ping(t.Context()))
 		l := r.lockOnBareMajority(jobToken)
 		r.nodes[0].Blackhole(true)
 		go other.TryLock(t.Context(), "a", jobToken)
-		passTime(10 * time.Millisecond)
-		r.must(l.Extend(t.Context(), time.Hour))
-		passTime(20 * time.Second)
-		r.heal(0)
-		r.mustExclude(l, r.manager(redlock.Config{}))
+		advance(10 * time.Millisecond)
+		require.NoError(t, l.Extend(t.Context(), time.Hour))
+		advance(20 * time.Second)
+		r.clearFaults(0)
+		r.requireExclusion(l, r.newManager(redlock.Config{}))
 	})
 }
 
@@ -210,11 +200,11 @@ func TestWithToken_RollingLeftover(t *testing.T) {
 		for i := range 2 {
 			l := r.mustLock(r.Manager, "a", redlock.WithToken(fmt.Sprint("unique", i)), redlock.WithTTL(time.Hour))
 			r.nodes[i].Kill()
-			r.must(l.Unlock(t.Context()))
+			require.NoError(t, l.Unlock(t.Context()))
 			r.nodes[i].Start()
-			passTime(10 * time.Second)
+			advance(10 * time.Second)
 		}
-		r.mustHave("a", 0)
+		r.requireKeys("a", 0)
 		r.mustLock(r.Manager, "a")
 	})
 }
@@ -227,30 +217,28 @@ func TestWithToken_LeftoverLosesLock(t *testing.T) {
 		r.mustUnlock(l)
 		r.nodes[0].Start()
 		l = r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		passTime(30 * time.Second)
+		advance(30 * time.Second)
 		r.nodes[1].Kill()
-		passTime(20 * time.Second)
-		r.must(l.Err())
+		advance(20 * time.Second)
+		require.NoError(t, l.Err())
 	})
 }
 
 // A late grant does not change the fence while a node is down.
 func TestWithToken_FenceNodeDown(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		for c := range 1024 {
-			r.nodes[2].Do("HSET", "redlock:{fence}", fmt.Sprint(c), fmt.Sprint(time.Now().Add(time.Hour).UnixMicro()))
-		}
-		r.connected()
+		advanceFences(r.nodes[2], time.Hour)
+		r.connect()
 		r.nodes[2].SetDelay(0, 300*time.Millisecond)
 		l := r.mustLock(r.Manager, "a", redlock.WithFence(), jobToken)
-		passTime(time.Second)
-		r.heal(2)
+		advance(time.Second)
+		r.clearFaults(2)
 		r.nodes[0].Kill()
 		s, err := r.Inspect(t.Context(), "a")
 		if err != nil || s.Fence != l.Fence() {
 			t.Errorf("got %d, %v, want %d", s.Fence, err, l.Fence())
 		}
-		r.must(l.Detach())
+		require.NoError(t, l.Detach())
 	})
 }
 
@@ -263,8 +251,8 @@ func TestResume_MixedFences(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.must(lock.Extend(t.Context(), 0))
-		passTime(time.Second)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		advance(time.Second)
 	})
 }
 
@@ -272,7 +260,7 @@ func TestResume_MixedFences(t *testing.T) {
 func TestClose_DelayedAcquire(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("client|kill")
-		r.connected()
+		r.connect()
 		r.dropConnections()
 		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
 		if err := r.Close(t.Context()); err == nil {
@@ -285,12 +273,12 @@ func TestClose_DelayedAcquire(t *testing.T) {
 func TestWithToken_DelayedTakeover(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		n := r.nodes[0]
-		r.failUnlock(r.mustLock(r.Manager, "a", jobToken))
-		passTime(3 * time.Second)
+		failUnlock(r, r.mustLock(r.Manager, "a", jobToken))
+		advance(3 * time.Second)
 		lock := r.mustLock(r.Manager, "a", jobToken)
 		commands := n.Commands()
 		takeover := commands[len(commands)-1]
-		r.must(lock.Extend(t.Context(), time.Hour))
+		require.NoError(t, lock.Extend(t.Context(), time.Hour))
 		n.Do(append([]string{"EVAL", scripts.Acquire}, takeover.Args[1:]...)...)
 		if left := n.PTTL("a"); takeover.Args[5] != "1" || left < lock.Remaining() {
 			t.Errorf("after %q, the key lasts %v and the lock %v", takeover.Args[1:], left, lock.Remaining())

@@ -11,45 +11,48 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// rarely has a waiter that nobody wakes ask once a minute at the most.
-var rarely = redlock.Config{RetryDelayMin: time.Minute, RetryDelayMax: time.Minute}
+// rarePolling makes a waiter that gets no notification poll at most once a minute.
+var rarePolling = redlock.Config{RetryDelayMin: time.Minute, RetryDelayMax: time.Minute}
 
-// settled waits until a waiter has asked, subscribed and asked again.
-func settled() { passTime(50 * trip) }
+// settleWaiters lets a new waiter make an attempt, subscribe and make another.
+func settleWaiters() { advance(50 * rtt) }
 
 func TestAWaiterOfAnotherProcessTakesAReleasedLockWithinTwoRoundTrips(t *testing.T) {
-	inEach(t, 5, rarely, map[string]func(*fakeredis.Node){
+	forEachCase(t, 5, rarePolling, map[string]func(*fakeredis.Node){
 		"all nodes answer": func(*fakeredis.Node) {}, "a dead minority": (*fakeredis.Node).Kill,
 		"a silent minority": (*fakeredis.Node).Pause,
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		r.slowDown()
-		held := r.mustLock(r.manager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		r.setRoundTrip(rtt)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
 		each(r.nodes[:2], fault)
-		won := r.waitFor(r.Manager, "a")
-		passTime(10 * time.Second)
+		won := r.lockAsync(r.Manager, "a")
+		advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		<-won
-		if took := time.Since(begun); took > 2*trip {
+		if took := time.Since(begun); took > 2*rtt {
 			t.Errorf("it took %v", took)
 		}
 	})
 }
 
 func TestAWaiterWithoutMessagesTakesTheLockWithinTheFallbackDelay(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"every message is lost": func(node *fakeredis.Node) { node.SetMute(true) },
 		"no right to subscribe": func(node *fakeredis.Node) { node.Deny("subscribe") },
 		"no right to publish":   func(node *fakeredis.Node) { node.Deny("publish") },
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		each(r.nodes, fault)
-		held := r.mustLock(r.manager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-		won := r.waitFor(r.Manager, "a")
-		passTime(10 * time.Second)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		won := r.lockAsync(r.Manager, "a")
+		advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		<-won
@@ -60,35 +63,32 @@ func TestAWaiterWithoutMessagesTakesTheLockWithinTheFallbackDelay(t *testing.T) 
 }
 
 func TestAWaiterTakesALockWhoseHolderIsGoneWhenItsTTLEnds(t *testing.T) {
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-		r.slowDown()
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
 		each(r.nodes, func(node *fakeredis.Node) { node.Set("a", "somebody who is gone", 5*time.Second) })
 		begun := time.Now()
-		<-r.waitFor(r.Manager, "a")
+		<-r.lockAsync(r.Manager, "a")
 		if took := time.Since(begun); took < 4900*time.Millisecond || took > 5300*time.Millisecond {
 			t.Errorf("it took %v", took)
 		}
 	})
 }
 
-// load is how many commands the first node has executed.
-func (r *rig) load() int { return len(r.nodes[0].Commands()) }
-
 func TestAThousandWaitersCostTheNodesWhatOneCosts(t *testing.T) {
 	t.Parallel()
 	ask := func(waiters int) (load int) {
-		bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-			r.slowDown()
-			r.mustLock(r.manager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-			passTime(10 * trip) // until every node has it
-			before := r.load()
+		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+			r.setRoundTrip(rtt)
+			r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+			advance(10 * rtt) // until every node has it
+			before := r.commandCount()
 			var calls sync.WaitGroup
 			ctx, cancel := context.WithCancel(t.Context())
 			for range waiters {
 				calls.Go(func() { _, _ = r.Lock(ctx, "a") })
 			}
-			passTime(10 * time.Second)
-			load = r.load() - before
+			advance(10 * time.Second)
+			load = r.commandCount() - before
 			cancel()
 			calls.Wait()
 		})
@@ -101,7 +101,7 @@ func TestAThousandWaitersCostTheNodesWhatOneCosts(t *testing.T) {
 
 func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
+		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
 		order := make(chan int, 20)
 		for i := range cap(order) {
@@ -122,7 +122,7 @@ func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
 				t.Fatalf("caller %d has it before caller %d", got, want)
 			}
 		}
-		if took := time.Since(begun); took > 22*trip {
+		if took := time.Since(begun); took > 22*rtt {
 			t.Errorf("it took %v: more than a round trip from one to the next", took)
 		}
 	})
@@ -131,7 +131,7 @@ func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
 func TestALineGoesOnWithoutMessagesWhileOtherProcessesListen(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		for i, node := range r.nodes {
-			other := r.client(nodeAddress(i), r.net.DialContext).Subscribe(t.Context(), "redlock:released:0:a")
+			other := r.newClient(redis.Options{Addr: nodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
 			defer func() { _ = other.Close() }()
 			synctest.Wait()
 			node.Deny("subscribe")
@@ -145,7 +145,9 @@ func TestALineGoesOnWithoutMessagesWhileOtherProcessesListen(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				r.must(lock.Unlock(t.Context()))
+				if err := lock.Unlock(t.Context()); err != nil {
+					t.Errorf("Unlock = %v, want nil", err)
+				}
 			})
 		}
 		callers.Wait()
@@ -166,9 +168,9 @@ func TestALongLineLetsOtherProcessesIn(t *testing.T) {
 func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 	t.Helper()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
-		ctx := within(t, 400*time.Millisecond)
-		other := r.manager(redlock.Config{})
+		r.setRoundTrip(rtt)
+		ctx := withTimeout(t, 400*time.Millisecond)
+		other := r.newManager(redlock.Config{})
 		var turns, others atomic.Int32
 		var calls sync.WaitGroup
 		for i, m := range append(slices.Repeat([]*redlock.Manager{r.Manager}, 20), other) {
@@ -181,7 +183,7 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 					if turns.Add(1); m == other {
 						others.Add(1)
 					}
-					passFor(time.Millisecond)
+					sleep(time.Millisecond)
 					_ = lock.Unlock(t.Context())
 				}
 			})
@@ -193,29 +195,29 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 	})
 }
 
-// wantedByTwo has a caller hold a lock that one more caller of its process waits for, until
+// holdWithWaiters has a caller hold a lock that one more caller of its process waits for, until
 // giveUp, and another process, of which the first one knows.
-func (r *rig) wantedByTwo() (lock *redlock.Lock, giveUp func(), other <-chan *redlock.Lock) {
-	r.slowDown()
+func holdWithWaiters(r *rig) (lock *redlock.Lock, giveUp func(), other <-chan *redlock.Lock) {
+	r.setRoundTrip(rtt)
 	first := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
-	second := r.waitFor(r.Manager, "a", redlock.WithTTL(time.Hour))
-	settled()
+	second := r.lockAsync(r.Manager, "a", redlock.WithTTL(time.Hour))
+	settleWaiters()
 	ctx, giveUp := context.WithCancel(r.t.Context())
 	go func() { _, _ = r.Lock(ctx, "a") }()
-	other = r.waitFor(r.manager(rarely), "a")
-	settled()
+	other = r.lockAsync(r.newManager(rarePolling), "a")
+	settleWaiters()
 	r.mustUnlock(first) // the process learns that another one waits
 	lock = <-second
-	settled()
+	settleWaiters()
 	return lock, giveUp, other
 }
 
 func TestACallerThatGivesUpAtItsTurnLeavesItToTheOtherProcesses(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-		lock, giveUp, other := r.wantedByTwo()
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _ = lock.Unlock(t.Context()) }()
-		passFor(trip / 2)
+		sleep(rtt / 2)
 		giveUp()
 		begun := time.Now()
 		r.mustUnlock(<-other)
@@ -229,24 +231,24 @@ func TestTwentyManagersAtOnceFindAWinnerWithinAFewRoundTrips(t *testing.T) {
 	t.Parallel()
 	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
 		for range 19 {
-			r.manager(redlock.Config{})
+			r.newManager(redlock.Config{})
 		}
-		for _, m := range r.all {
-			r.must(m.Ping(t.Context()))
+		for _, m := range r.managers {
+			require.NoError(t, m.Ping(t.Context()))
 		}
 		for _, node := range r.nodes {
-			node.SetDelay(trip/4, trip/4)
-			node.SetJitter(trip / 2)
+			node.SetDelay(rtt/4, rtt/4)
+			node.SetJitter(rtt / 2)
 		}
 		trips := make([]float64, max(*rounds, 10)) // fewer have no median to speak of
 		for round := range trips {
 			ctx, cancel := context.WithCancel(t.Context())
 			begun := time.Now()
 			var calls sync.WaitGroup
-			for _, m := range r.all {
+			for _, m := range r.managers {
 				calls.Go(func() {
 					if lock, err := m.Lock(ctx, fmt.Sprint("round ", round)); err == nil {
-						trips[round] = float64(time.Since(begun)) / float64(trip)
+						trips[round] = float64(time.Since(begun)) / float64(rtt)
 						cancel()
 						_ = lock.Unlock(t.Context())
 					}
@@ -270,33 +272,33 @@ func TestNoReleaseIsMissedBetweenAQuestionAndTheSubscription(t *testing.T) {
 	t.Parallel()
 	asleep := false
 	for k := 1; !asleep; k++ {
-		bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-			other := r.manager(redlock.Config{})
-			r.connected()
+		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+			other := r.newManager(redlock.Config{})
+			r.connect()
 			before := r.mustLock(other, "before", redlock.WithTTL(time.Hour))
-			opened := r.waitFor(r.Manager, "before") // its subscription connection stays for the next
-			settled()
+			opened := r.lockAsync(r.Manager, "before") // its subscription connection stays for the next
+			settleWaiters()
 			_ = before.Unlock(t.Context())
 			<-opened
 			held := r.mustLock(other, "a", redlock.WithTTL(time.Hour))
-			r.slowDown()
+			r.setRoundTrip(rtt)
 			reached := make(chan struct{})
 			r.net.OnMessage(func(message int) {
 				if message == k {
 					close(reached)
 				}
 			})
-			won := r.waitFor(r.Manager, "a")
+			won := r.lockAsync(r.Manager, "a")
 			select {
 			case <-reached:
 			case <-time.After(time.Second):
 				asleep = true // before there was a message k
 			}
 			begun := time.Now()
-			r.must(held.Unlock(t.Context()))
+			require.NoError(t, held.Unlock(t.Context()))
 			<-won
 			// The first question, the subscription, and the question that wins.
-			if took := time.Since(begun); took > 3*trip {
+			if took := time.Since(begun); took > 3*rtt {
 				t.Errorf("released at message %d: it took %v", k, took)
 			}
 		})
@@ -305,21 +307,21 @@ func TestNoReleaseIsMissedBetweenAQuestionAndTheSubscription(t *testing.T) {
 
 func TestAllWaitersShareOneConnectionThatStaysForHalfAMinute(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.waitBehindKey(r.Manager, time.Second) // the connection of the first wait does not stay
-		passTime(time.Second)
-		other := r.manager(redlock.Config{})
+		waitBehindKey(r, r.Manager, time.Second) // the connection of the first wait does not stay
+		advance(time.Second)
+		other := r.newManager(redlock.Config{})
 		one, two := r.mustLock(other, "1", redlock.WithTTL(time.Hour)), r.mustLock(other, "2", redlock.WithTTL(time.Hour))
-		first, second := r.waitFor(r.Manager, "1"), r.waitFor(r.Manager, "2")
-		settled()
+		first, second := r.lockAsync(r.Manager, "1"), r.lockAsync(r.Manager, "2")
+		settleWaiters()
 		waiting := len(r.nodes[0].Conns()) // one of each manager, and that of the waiters
 		r.mustUnlock(one)
 		r.mustUnlock(two)
 		r.mustUnlock(<-first)
 		r.mustUnlock(<-second)
-		passTime(time.Second) // for which the manager expects its callers to return
-		passTime(25 * time.Second)
+		advance(time.Second) // for which the manager expects its callers to return
+		advance(25 * time.Second)
 		stays := len(r.nodes[0].Conns())
-		passTime(6 * time.Second)
+		advance(6 * time.Second)
 		if left := len(r.nodes[0].Conns()); waiting != 3 || stays != 3 || left != 2 {
 			t.Errorf("there were %d connections, then %d, then %d", waiting, stays, left)
 		}
@@ -336,16 +338,16 @@ func TestOfManagersThatTryAtTheSameMomentExactlyOneHasTheLock(t *testing.T) {
 				t.Parallel()
 				bubble(t, nodes, redlock.Config{}, func(t *testing.T, r *rig) {
 					for range managers - 1 {
-						r.manager(redlock.Config{})
+						r.newManager(redlock.Config{})
 					}
-					for _, m := range r.all {
-						r.must(m.Ping(t.Context()))
+					for _, m := range r.managers {
+						require.NoError(t, m.Ping(t.Context()))
 					}
-					each(r.nodes, func(node *fakeredis.Node) { node.SetJitter(trip) })
+					each(r.nodes, func(node *fakeredis.Node) { node.SetJitter(rtt) })
 					for round := range 50 * *rounds {
 						won := make(chan *redlock.Lock, managers)
 						var calls sync.WaitGroup
-						for _, m := range r.all {
+						for _, m := range r.managers {
 							calls.Go(func() {
 								lock, err := m.TryLock(t.Context(), "a")
 								if err == nil {
@@ -359,8 +361,8 @@ func TestOfManagersThatTryAtTheSameMomentExactlyOneHasTheLock(t *testing.T) {
 						if len(won) != 1 {
 							t.Fatalf("round %d: %d hold it", round, len(won))
 						}
-						r.must((<-won).Unlock(t.Context()))
-						passTime(10 * trip)
+						require.NoError(t, (<-won).Unlock(t.Context()))
+						advance(10 * rtt)
 					}
 				})
 			})
@@ -369,23 +371,27 @@ func TestOfManagersThatTryAtTheSameMomentExactlyOneHasTheLock(t *testing.T) {
 }
 
 func TestACallerThatGivesUpTakesNoReleaseFromTheOneWhoAsks(t *testing.T) {
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-		r.slowDown()
-		lock := r.mustLock(r.manager(rarely), "a")
-		won := r.waitFor(r.Manager, "a")
-		settled()
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		lock := r.mustLock(r.newManager(rarePolling), "a")
+		won := r.lockAsync(r.Manager, "a")
+		settleWaiters()
 		ctx, cancel := context.WithCancel(t.Context())
 		behind := make(chan error)
 		go func() {
 			_, err := r.Lock(ctx, "a")
 			behind <- err
 		}()
-		settled()
+		settleWaiters()
 		r.nodes[0].Kill()
 		r.nodes[1].OnCommand(when("EVAL", fakeredis.Action{Delay: 20 * time.Millisecond}))
 		start := time.Now()
-		go r.mustUnlock(lock)
-		passTime(10 * time.Millisecond) // one of two nodes has told of the release
+		go func() {
+			if err := lock.Unlock(t.Context()); err != nil {
+				t.Errorf("Unlock = %v, want nil", err)
+			}
+		}()
+		advance(10 * time.Millisecond) // one of two nodes has told of the release
 		cancel()
 		<-behind
 		r.mustUnlock(<-won)
@@ -397,9 +403,9 @@ func TestACallerThatGivesUpTakesNoReleaseFromTheOneWhoAsks(t *testing.T) {
 
 func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *testing.T) {
 	for last := range 8 {
-		bubble(t, 3, rarely, func(t *testing.T, r *rig) {
+		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 			for i := range r.nodes { // another process waits
-				other := r.client(nodeAddress(i), r.net.DialContext).Subscribe(t.Context(), "redlock:released:0:a")
+				other := r.newClient(redis.Options{Addr: nodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
 				defer func() { _ = other.Close() }()
 				synctest.Wait()
 			}
@@ -412,9 +418,12 @@ func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *test
 						t.Error(err)
 						return
 					}
-					passFor(time.Millisecond)
-					if i != last {
-						r.mustUnlock(lock)
+					sleep(time.Millisecond)
+					if i == last {
+						return
+					}
+					if err := lock.Unlock(t.Context()); err != nil {
+						t.Errorf("Unlock = %v, want nil", err)
 					}
 				})
 				synctest.Wait()
@@ -428,14 +437,18 @@ func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *test
 }
 
 func TestALockThatNobodyHereWillTakeIsGivenToAnotherProcess(t *testing.T) {
-	bubble(t, 3, rarely, func(t *testing.T, r *rig) {
-		lock, giveUp, other := r.wantedByTwo()
+	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithAttempts(1)) }()
-		passFor(trip / 4) // its question is under way
+		sleep(rtt / 4) // its question is under way
 		giveUp()
-		passFor(trip / 2)
+		sleep(rtt / 2)
 		start := time.Now()
-		go r.mustUnlock(lock)
+		go func() {
+			if err := lock.Unlock(t.Context()); err != nil {
+				t.Errorf("Unlock = %v, want nil", err)
+			}
+		}()
 		r.mustUnlock(<-other)
 		if took := time.Since(start); took > time.Second {
 			t.Errorf("it waited %v", took)
@@ -445,15 +458,15 @@ func TestALockThatNobodyHereWillTakeIsGivenToAnotherProcess(t *testing.T) {
 
 func TestASplitIsResolvedWhereTheFirstNodeHasNotAnsweredAnEarlierTry(t *testing.T) {
 	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
-		r.slowDown()
+		r.connect()
+		r.setRoundTrip(rtt)
 		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Delay: 900 * time.Millisecond}))
 		each(r.nodes[1:], func(node *fakeredis.Node) { node.Set("a", "another's", time.Minute) })
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); !errors.Is(err, redlock.ErrTaken) {
 			t.Fatalf("got %v", err)
 		}
 		each(r.nodes[1:3], func(node *fakeredis.Node) { node.Do("DEL", "a") })
-		each(r.nodes[3:], func(node *fakeredis.Node) { node.Set("a", "a contender's", 2*trip) })
+		each(r.nodes[3:], func(node *fakeredis.Node) { node.Set("a", "a contender's", 2*rtt) })
 		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); err != nil {
 			t.Error(err)
 		}
@@ -461,13 +474,13 @@ func TestASplitIsResolvedWhereTheFirstNodeHasNotAnsweredAnEarlierTry(t *testing.
 }
 
 // burst calls Do from n goroutines, each of which holds "a" for a while, and returns their errors.
-func (r *rig) burst(n int, hold time.Duration, opts ...redlock.LockOption) []error {
+func burst(r *rig, n int, hold time.Duration, opts ...redlock.LockOption) []error {
 	errs := make([]error, n)
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() {
 			errs[i] = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
-				passFor(hold)
+				sleep(hold)
 				return nil
 			}, opts...)
 		})
@@ -481,8 +494,8 @@ func TestWithWait_Taken(t *testing.T) {
 	for _, permits := range [][]redlock.LockOption{nil, {redlock.WithPermits(2)}} {
 		for wait := 200 * time.Millisecond; wait < 208*time.Millisecond; wait += time.Millisecond {
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				r.slowDown()
-				errs := slices.DeleteFunc(r.burst(100, 5*time.Millisecond, append(permits, redlock.WithWait(wait))...),
+				r.setRoundTrip(rtt)
+				errs := slices.DeleteFunc(burst(r, 100, 5*time.Millisecond, append(permits, redlock.WithWait(wait))...),
 					func(err error) bool { return err == nil })
 				wrong := slices.IndexFunc(errs, func(err error) bool {
 					return !errors.Is(err, redlock.ErrTaken) || errors.Is(err, redlock.ErrNoQuorum)
@@ -498,7 +511,7 @@ func TestWithWait_Taken(t *testing.T) {
 // A call waits as long as its attempts and delays imply, however often it is woken, and no longer.
 func TestWithAttempts_Duration(t *testing.T) {
 	const delay = 300 * time.Millisecond
-	inEach(t, 3, redlock.Config{}, map[string]func(*rig){
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
 		"first": func(*rig) {},
 		"woken": func(r *rig) {
 			for i := range 50 {
@@ -507,20 +520,20 @@ func TestWithAttempts_Duration(t *testing.T) {
 				})
 			}
 		},
-		"behind a process": func(r *rig) { r.enqueue(1) },
-		"behind a caller":  func(r *rig) { go func() { _, _ = r.Lock(r.t.Context(), "a") }(); settled() },
+		"behind a process": func(r *rig) { enqueue(r, 1) },
+		"behind a caller":  func(r *rig) { go func() { _, _ = r.Lock(r.t.Context(), "a") }(); settleWaiters() },
 		"without a queue":  refusals["keys"],
 	}, func(t *testing.T, r *rig, prepare func(*rig)) {
-		r.slowDown()
-		r.connected()
-		r.mustLock(r.manager(rarely), "a", redlock.WithTTL(time.Hour))
+		r.setRoundTrip(rtt)
+		r.connect()
+		r.mustLock(r.newManager(rarePolling), "a", redlock.WithTTL(time.Hour))
 		prepare(r)
 		for _, attempts := range []int{4, 2, 1} {
 			start := time.Now()
 			_, err := r.Lock(t.Context(), "a",
 				redlock.WithAttempts(attempts), redlock.WithBackoff(func(int) time.Duration { return delay }))
 			want := time.Duration(attempts-1) * delay
-			if took := time.Since(start); !errors.Is(err, redlock.ErrTaken) || took < want || took > want+5*trip {
+			if took := time.Since(start); !errors.Is(err, redlock.ErrTaken) || took < want || took > want+5*rtt {
 				t.Errorf("%d attempts: got %v after %v", attempts, err, took)
 			}
 		}
@@ -530,9 +543,9 @@ func TestWithAttempts_Duration(t *testing.T) {
 // Callers with an attempt limit wait in line like any other.
 func TestWithAttempts_Burst(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.slowDown()
-		r.must(errors.Join(r.burst(100, 5*time.Millisecond, redlock.WithAttempts(32))...))
-		if requests := r.load(); requests > 250 {
+		r.setRoundTrip(rtt)
+		require.NoError(t, errors.Join(burst(r, 100, 5*time.Millisecond, redlock.WithAttempts(32))...))
+		if requests := r.commandCount(); requests > 250 {
 			t.Errorf("100 turns took %d requests", requests)
 		}
 	})
@@ -543,23 +556,23 @@ func TestLock_OutageAfterWaiting(t *testing.T) {
 	quick := redlock.Config{RetryDelayMin: 10 * time.Millisecond, RetryDelayMax: 10 * time.Millisecond}
 	for outage, want := range map[time.Duration]error{900 * time.Millisecond: nil, 5 * time.Second: redlock.ErrNoQuorum} {
 		bubble(t, 3, quick, func(t *testing.T, r *rig) {
-			r.mustLock(r.manager(redlock.Config{}), "a", redlock.WithTTL(10*time.Second))
+			r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(10*time.Second))
 			time.AfterFunc(3*time.Second, func() { each(r.nodes, (*fakeredis.Node).Kill) })
 			time.AfterFunc(3*time.Second+outage, func() { each(r.nodes, (*fakeredis.Node).Start) })
-			for _, err := range r.burst(3, 0) {
+			for _, err := range burst(r, 3, 0) {
 				if !errors.Is(err, want) {
 					t.Errorf("an outage of %v: got %v, want %v", outage, err, want)
 				}
 			}
-			passTime(10 * time.Second)
+			advance(10 * time.Second)
 		})
 	}
 }
 
 // Lock asks the nodes even if the manager believes that it holds the resource.
 func TestLock_StaleLocalHolder(t *testing.T) {
-	inEach(t, 3, redlock.Config{}, map[string]func(*rig){
-		"forced":  func(r *rig) { r.must(r.manager(redlock.Config{}).ForceUnlock(r.t.Context(), "a")) },
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
+		"forced":  func(r *rig) { require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a")) },
 		"expired": func(r *rig) { r.net.AdvanceClocks(2 * time.Hour) },
 	}, func(t *testing.T, r *rig, remove func(*rig)) {
 		long := redlock.WithTTL(time.Hour)
@@ -568,8 +581,8 @@ func TestLock_StaleLocalHolder(t *testing.T) {
 		if _, err := r.Lock(t.Context(), "a", long, redlock.WithWait(time.Millisecond)); err != nil || stale.Valid() {
 			t.Fatalf("Lock = %v, and the earlier lock has the error %v", err, stale.Err())
 		}
-		waiting := r.waitFor(r.Manager, "a", long, redlock.WithWait(2*time.Second))
-		settled()
+		waiting := r.lockAsync(r.Manager, "a", long, redlock.WithWait(2*time.Second))
+		settleWaiters()
 		remove(r)
 		<-waiting
 	})
@@ -578,14 +591,14 @@ func TestLock_StaleLocalHolder(t *testing.T) {
 // A caller's long backoff does not hold up the callers behind it.
 func TestWithBackoff_OthersBehind(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connected()
+		r.connect()
 		each(r.nodes, func(n *fakeredis.Node) { n.FailWith("*", "LOADING Redis is loading the dataset in memory") })
 		go func() {
 			_ = r.Do(t.Context(), "a", noWork, redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
 		}()
-		passTime(200 * time.Millisecond)
+		advance(200 * time.Millisecond)
 		each(r.nodes, func(n *fakeredis.Node) { n.FailWith("*", "") })
-		r.must(r.Do(t.Context(), "a", noWork, redlock.WithWait(500*time.Millisecond)))
+		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(500*time.Millisecond)))
 	})
 }
 
@@ -593,12 +606,12 @@ func TestWithBackoff_OthersBehind(t *testing.T) {
 func TestWithToken_Queued(t *testing.T) {
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		opts = append(opts, redlock.WithWait(time.Second))
-		next := r.enqueue(1, append(opts, jobToken)...)[0]
-		r.enqueue(1, opts...)
-		m := r.manager(rarely)
+		next := enqueue(r, 1, append(opts, jobToken)...)[0]
+		enqueue(r, 1, opts...)
+		m := r.newManager(rarePolling)
 		go func() { _, _ = m.Lock(t.Context(), "a", opts...) }()
-		settled()
-		r.handOver(held, next, time.Second)
+		settleWaiters()
+		handOver(r, held, next, time.Second)
 		for _, m := range []*redlock.Manager{m, next.Manager} {
 			if _, err := m.Lock(t.Context(), "a", append(opts, jobToken)...); !errors.Is(err, redlock.ErrAlreadyHeld) {
 				t.Errorf("got %v", err)
@@ -609,8 +622,9 @@ func TestWithToken_Queued(t *testing.T) {
 
 // Concurrent callers that each find a permit free are not waiters.
 func TestWithoutBarging_Permits(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(_ *testing.T, r *rig) {
-		r.slowDown()
-		r.must(errors.Join(r.burst(10, trip, redlock.WithPermits(100), redlock.WithWait(0), redlock.WithoutBarging())...))
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		errs := burst(r, 10, rtt, redlock.WithPermits(100), redlock.WithWait(0), redlock.WithoutBarging())
+		require.NoError(t, errors.Join(errs...))
 	})
 }

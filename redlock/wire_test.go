@@ -13,8 +13,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -55,20 +58,14 @@ func TestWhatGoesOverTheWireIsWhatTheGoldenFileHolds(t *testing.T) {
 // transcript is what one node was sent, in words that are the same in each run.
 type transcript struct {
 	text   strings.Builder
-	t      *testing.T
 	node   *fakeredis.Node
 	others []int // the connections of somebody else
 }
 
 // follow tells of the first node of r from now on, less some connections.
 func (tr *transcript) follow(r *rig, others ...int) {
-	tr.t, tr.node, tr.others = r.t, r.nodes[0], others
-}
-
-func (tr *transcript) want(err error) {
-	if err != nil {
-		tr.t.Error(err)
-	}
+	tr.node = r.nodes[0]
+	tr.others = others
 }
 
 func (tr *transcript) title(title string) {
@@ -148,49 +145,68 @@ func wireLine(c fakeredis.Command) string {
 // ofOneNode tells of calls whose commands on one node have one possible order.
 func (tr *transcript) ofOneNode(r *rig) {
 	ctx, node := r.t.Context(), r.nodes[0]
-	rival := r.manager(wireConfig)
+	rival := r.newManager(wireConfig)
 	if err := rival.Ping(ctx); err != nil {
 		r.t.Fatal(err)
 	}
 	tr.follow(r, node.Conns()...)
-	tr.section("the first call connects; Ping", func() { r.connected() })
+	tr.section("the first call connects; Ping", func() { r.connect() })
 	var lock *redlock.Lock
 	tr.section("TryLock, and the first attempt of Lock", func() { lock = r.mustLock(r.Manager, "report") })
-	tr.section("Extend, and each renewal", func() { tr.want(lock.Extend(ctx, time.Minute)) })
-	tr.section("IsHeld", func() { _, err := lock.IsHeld(ctx); tr.want(err) })
-	tr.section("IsLocked", func() { _, err := r.IsLocked(ctx, "report"); tr.want(err) })
-	tr.section("Inspect", func() { _, err := r.Inspect(ctx, "report"); tr.want(err) })
-	tr.section("List", func() { _, err := r.List(ctx, "re"); tr.want(err) })
-	tr.section("Unlock", func() { tr.want(lock.Unlock(ctx)) })
+	tr.section("Extend, and each renewal", func() { require.NoError(r.t, lock.Extend(ctx, time.Minute)) })
+	tr.section("IsHeld", func() {
+		_, err := lock.IsHeld(ctx)
+		require.NoError(r.t, err)
+	})
+	tr.section("IsLocked", func() {
+		_, err := r.IsLocked(ctx, "report")
+		require.NoError(r.t, err)
+	})
+	tr.section("Inspect", func() {
+		_, err := r.Inspect(ctx, "report")
+		require.NoError(r.t, err)
+	})
+	tr.section("List", func() {
+		_, err := r.List(ctx, "re")
+		require.NoError(r.t, err)
+	})
+	tr.section("Unlock", func() { require.NoError(r.t, lock.Unlock(ctx)) })
 
 	tr.section("TryLock WithToken", func() { lock = r.mustLock(r.Manager, "report", redlock.WithToken("import-42")) })
-	tr.want(lock.Unlock(ctx))
+	require.NoError(r.t, lock.Unlock(ctx))
 	tr.section("TryLock WithNoExpiry", func() { lock = r.mustLock(r.Manager, "report", redlock.WithNoExpiry()) })
-	tr.want(lock.Unlock(ctx))
+	require.NoError(r.t, lock.Unlock(ctx))
 
 	lock = r.mustLock(r.Manager, "report", redlock.WithToken("import-42"), redlock.WithNoExpiry())
-	tr.section("Unlock after both", func() { tr.want(lock.Unlock(ctx)) })
+	tr.section("Unlock after both", func() { require.NoError(r.t, lock.Unlock(ctx)) })
 
 	tr.section("TryLock WithFence", func() { lock = r.mustLock(r.Manager, "report", redlock.WithFence()) })
-	tr.want(lock.Unlock(ctx))
+	require.NoError(r.t, lock.Unlock(ctx))
 
 	held := r.mustLock(rival, "report")
-	tr.section("Resume", func() { resumed, err := r.Resume(ctx, "report", held.Token()); lock = resumed; tr.want(err) })
-	tr.want(lock.Unlock(ctx))
+	tr.section("Resume", func() {
+		resumed, err := r.Resume(ctx, "report", held.Token())
+		lock = resumed
+		require.NoError(r.t, err)
+	})
+	require.NoError(r.t, lock.Unlock(ctx))
 	_ = held.Unlock(ctx)
 
 	tr.ofWaiter(r, rival, "a lock")
 	tr.ofWaiter(r, rival, "a permit", redlock.WithPermits(1))
 
 	r.mustLock(rival, "report")
-	tr.section("ForceUnlock", func() { tr.want(r.ForceUnlock(ctx, "report")) })
+	tr.section("ForceUnlock", func() { require.NoError(r.t, r.ForceUnlock(ctx, "report")) })
 	r.mustLock(rival, "report")
-	tr.section("ForceUnlockAll", func() { _, err := r.ForceUnlockAll(ctx, "re"); tr.want(err) })
+	tr.section("ForceUnlockAll", func() {
+		_, err := r.ForceUnlockAll(ctx, "re")
+		require.NoError(r.t, err)
+	})
 
 	lock = r.mustLock(r.Manager, "report")
 	tr.section("Extend, on a node that has forgotten its scripts", func() {
 		node.ScriptFlush()
-		tr.want(lock.Extend(ctx, time.Minute))
+		require.NoError(r.t, lock.Extend(ctx, time.Minute))
 	})
 }
 
@@ -198,21 +214,28 @@ func (tr *transcript) ofOneNode(r *rig) {
 func (tr *transcript) ofWaiter(r *rig, rival *redlock.Manager, what string, opts ...redlock.LockOption) {
 	ctx := r.t.Context()
 	lock := r.mustLock(rival, "report", opts...)
-	r.slowDown()
+	r.setRoundTrip(rtt)
 	defer r.setRoundTrip(0)
 	var won <-chan *redlock.Lock
 	tr.section("Lock waits for "+what+inNoOrder, func() {
-		won = r.waitFor(r.Manager, "report", opts...)
-		passTime(20 * trip)
+		won = r.lockAsync(r.Manager, "report", opts...)
+		advance(20 * rtt)
 	})
-	tr.section("its holder releases"+inNoOrder, func() { tr.want(lock.Unlock(ctx)); lock = <-won; passTime(5 * trip) })
-	tr.section("Unlock after waiting", func() { tr.want(lock.Unlock(ctx)); passTime(1100 * time.Millisecond) })
+	tr.section("its holder releases"+inNoOrder, func() {
+		require.NoError(r.t, lock.Unlock(ctx))
+		lock = <-won
+		advance(5 * rtt)
+	})
+	tr.section("Unlock after waiting", func() {
+		require.NoError(r.t, lock.Unlock(ctx))
+		advance(1100 * time.Millisecond)
+	})
 }
 
 // ofThreeNodes tells what one node is sent where it stands apart from the others.
 func (tr *transcript) ofThreeNodes(r *rig) {
 	ctx, node := r.t.Context(), r.nodes[0]
-	r.connected()
+	r.connect()
 	tr.follow(r)
 	for _, other := range r.nodes[1:] {
 		other.Set("lock:report", "somebody else's", time.Minute)
@@ -229,8 +252,10 @@ func (tr *transcript) ofThreeNodes(r *rig) {
 	}
 	lock := r.mustLock(r.Manager, "report")
 	node.FlushAll()
-	tr.section("Extend, on a node that has lost the key: it is given back", func() { tr.want(lock.Extend(ctx, 0)) })
-	tr.want(lock.Unlock(ctx))
+	tr.section("Extend, on a node that has lost the key: it is given back", func() {
+		require.NoError(r.t, lock.Extend(ctx, 0))
+	})
+	require.NoError(r.t, lock.Unlock(ctx))
 
 	once := true
 	node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -241,7 +266,7 @@ func (tr *transcript) ofThreeNodes(r *rig) {
 	})
 	tr.section("a connection that ends before the answer to an acquire", func() { lock = r.mustLock(r.Manager, "report") })
 	node.OnCommand(nil)
-	tr.want(lock.Unlock(ctx))
+	require.NoError(r.t, lock.Unlock(ctx))
 }
 
 // ofSettings tells what the settings of a node change.
@@ -250,7 +275,7 @@ func (tr *transcript) ofSettings(r *rig) {
 	with := func(n redlock.Node) *redlock.Manager {
 		cfg := wireConfig
 		cfg.Nodes = []redlock.Node{n}
-		return r.manager(cfg)
+		return r.newManager(cfg)
 	}
 	tr.follow(r)
 	node.SetUser("locker", "secret")
@@ -258,24 +283,27 @@ func (tr *transcript) ofSettings(r *rig) {
 	m := with(user)
 	var lock *redlock.Lock
 	tr.section("with a user, a password and database 3: connecting and TryLock", func() { lock = r.mustLock(m, "report") })
-	tr.section("Unlock there", func() { tr.want(lock.Unlock(ctx)) })
+	tr.section("Unlock there", func() { require.NoError(r.t, lock.Unlock(ctx)) })
 
 	node.SetReplicas(1, 0)
 	m = with(redlock.Node{Host: "10.0.0.1", Replicas: 1})
-	tr.want(m.Ping(ctx))
+	require.NoError(r.t, m.Ping(ctx))
 	tr.section("with Replicas: 1, TryLock", func() { lock = r.mustLock(m, "report") })
-	tr.section("Extend there", func() { tr.want(lock.Extend(ctx, time.Minute)) })
+	tr.section("Extend there", func() { require.NoError(r.t, lock.Extend(ctx, time.Minute)) })
 	token := lock.Token()
 	other := with(redlock.Node{Host: "10.0.0.1", Replicas: 1})
-	tr.want(other.Ping(ctx))
-	tr.section("Resume there", func() { _, err := other.Resume(ctx, "report", token); tr.want(err) })
-	tr.want(lock.Unlock(ctx))
+	require.NoError(r.t, other.Ping(ctx))
+	tr.section("Resume there", func() {
+		_, err := other.Resume(ctx, "report", token)
+		require.NoError(r.t, err)
+	})
+	require.NoError(r.t, lock.Unlock(ctx))
 
-	m = with(redlock.Client(r.client(nodeAddress(0), r.net.DialContext)))
-	tr.section("through a client that was given: connecting"+inNoOrder, func() { tr.want(m.Ping(ctx)) })
+	m = with(redlock.Client(r.newClient(redis.Options{})))
+	tr.section("through a client that was given: connecting"+inNoOrder, func() { require.NoError(r.t, m.Ping(ctx)) })
 	tr.section("TryLock there", func() { lock = r.mustLock(m, "report") })
-	tr.section("Unlock there", func() { tr.want(lock.Unlock(ctx)) })
-	tr.want(m.Close(ctx)) // before its client
+	tr.section("Unlock there", func() { require.NoError(r.t, lock.Unlock(ctx)) })
+	require.NoError(r.t, m.Close(ctx)) // before its client
 }
 
 // ofSentinel tells what a Sentinel is asked, in no order: two connections ask.
@@ -289,7 +317,7 @@ func (tr *transcript) ofSentinel(t *testing.T) {
 			lines = append(lines, wireLine(c))
 			return fakes[0].answer(c)
 		})
-		r.connected()
+		r.connect()
 		synctest.Wait()
 	})
 	tr.title("a Sentinel, in no order")
