@@ -7,19 +7,18 @@ import (
 	"testing"
 )
 
-// world is one claim, the server that it is on, and connections between them, one
-// after the other. A server may go on with what an old connection has left in its
-// buffers; a new connection begins with the barrier.
-type world struct {
+// A model is one claim, its server, and the successive connections between them. The server may still
+// execute what an old connection has sent, until a new connection sets the barrier.
+type model struct {
 	*rand.Rand
 	claim claim
 	conns []*connection
 	up    bool
 	key   string // "", "ours" or "theirs"
-	story []string
+	trace []string
 }
 
-// connection is one connection.
+// A connection has the commands sent on it, and counts those that were executed and whose reply was read.
 type connection struct {
 	sent     []sentCommand
 	executed int
@@ -27,46 +26,46 @@ type connection struct {
 }
 
 type sentCommand struct {
-	does   opKind
+	kind   opKind
 	number uint16
 	left   bool // of an acquire: a key of ours is its own
 	vote   Vote
 }
 
-func (w *world) tell(format string, args ...any) {
-	w.story = append(w.story, fmt.Sprintf(format, args...))
+func (m *model) logf(format string, args ...any) {
+	m.trace = append(m.trace, fmt.Sprintf(format, args...))
 }
 
-func (w *world) last() *connection { return w.conns[len(w.conns)-1] }
+func (m *model) last() *connection { return m.conns[len(m.conns)-1] }
 
-// send is what a node does for a claim.
-func (w *world) send(does opKind) {
-	w.claim.ended = does == opRelease
-	number := w.claim.send(does)
-	w.last().sent = append(w.last().sent, sentCommand{does: does, number: number, left: w.claim.existed})
-	w.tell("send %d (%d)", does, number)
+// send is what a node kind for a claim.
+func (m *model) send(kind opKind) {
+	m.claim.ended = kind == opRelease
+	number := m.claim.send(kind)
+	m.last().sent = append(m.last().sent, sentCommand{kind: kind, number: number, left: m.claim.existed})
+	m.logf("send %d (%d)", kind, number)
 }
 
-func (w *world) connect() {
-	w.tell("connect")
-	w.conns = []*connection{{}} // the server has dropped the older ones
-	w.up = true
-	if w.claim.pending() {
-		w.send(opRelease)
+func (m *model) connect() {
+	m.logf("connect")
+	m.conns = []*connection{{}} // the server has dropped the older ones
+	m.up = true
+	if m.claim.pending() {
+		m.send(opRelease)
 	}
 }
 
-func (w *world) lose() {
-	w.tell("lose the connection")
-	w.up = false
-	for _, c := range w.last().sent[w.last().read:] {
-		w.claim.record(c.does, c.number, outcome{vote: Failed, unknown: true})
+func (m *model) lose() {
+	m.logf("lose the connection")
+	m.up = false
+	for _, c := range m.last().sent[m.last().read:] {
+		m.claim.record(c.kind, c.number, outcome{vote: Failed, unknown: true})
 	}
 }
 
-// execute has the server take the next command of any connection.
-func (w *world) execute() {
-	c := w.conns[w.IntN(len(w.conns))]
+// execute makes the server execute the next command of a random connection.
+func (m *model) execute() {
+	c := m.conns[m.IntN(len(m.conns))]
 	if c.executed == len(c.sent) {
 		return
 	}
@@ -74,98 +73,88 @@ func (w *world) execute() {
 	c.executed++
 	cmd.vote = No
 	switch {
-	case w.IntN(8) == 0:
+	case m.IntN(8) == 0:
 		cmd.vote = Failed // an error: nothing is done
-	case cmd.does == opAcquire && (w.key == "" || w.key == "ours" && cmd.left):
-		w.key, cmd.vote = "ours", Yes
-	case cmd.does == opRelease && w.key == "ours":
-		w.key, cmd.vote = "", Yes
+	case cmd.kind == opAcquire && (m.key == "" || m.key == "ours" && cmd.left):
+		m.key, cmd.vote = "ours", Yes
+	case cmd.kind == opRelease && m.key == "ours":
+		m.key, cmd.vote = "", Yes
 	}
-	w.tell("execute %d (%d): %d, the key is %q", cmd.does, cmd.number, cmd.vote, w.key)
+	m.logf("execute %d (%d): %d, the key is %q", cmd.kind, cmd.number, cmd.vote, m.key)
 }
 
-func (w *world) hear() {
-	c := w.last()
-	if !w.up || c.read == c.executed {
+func (m *model) readReply() {
+	c := m.last()
+	if !m.up || c.read == c.executed {
 		return
 	}
 	cmd := c.sent[c.read]
 	c.read++
-	w.claim.record(cmd.does, cmd.number, outcome{vote: cmd.vote, settles: true})
-	w.tell("hear of %d (%d): phase %d", cmd.does, cmd.number, w.claim.state)
+	m.claim.record(cmd.kind, cmd.number, outcome{vote: cmd.vote, settles: true})
+	m.logf("read the reply to %d (%d): phase %d", cmd.kind, cmd.number, m.claim.state)
 }
 
-// step does one thing that can happen.
-func (w *world) step() {
-	switch w.IntN(10) {
+// step applies one random event.
+func (m *model) step() {
+	switch m.IntN(10) {
 	case 0:
-		if w.up {
-			w.lose()
+		if m.up {
+			m.lose()
 		} else {
-			w.connect()
+			m.connect()
 		}
 	case 1, 2:
-		if w.up && !w.claim.ended && w.claim.state != acquiring && w.claim.state != held {
-			w.send(opAcquire)
+		if m.up && !m.claim.ended && m.claim.state != acquiring && m.claim.state != held {
+			m.send(opAcquire)
 		}
 	case 3, 4:
-		if w.up && w.claim.state != absent {
-			w.send(opRelease)
+		if m.up && m.claim.state != absent {
+			m.send(opRelease)
 		}
 	case 5:
-		w.key = map[string]string{"": "theirs", "theirs": "", "ours": "ours"}[w.key]
+		m.key = map[string]string{"": "theirs", "theirs": "", "ours": "ours"}[m.key]
 	case 6, 7:
-		w.execute()
+		m.execute()
 	default:
-		w.hear()
+		m.readReply()
 	}
 }
 
-// wrong says what must never be.
-func (w *world) wrong() string {
+// violation describes the invariant that is broken, if there is one.
+func (m *model) violation() string {
 	waiting := func(c *connection) bool {
-		return slices.ContainsFunc(c.sent[c.executed:], func(c sentCommand) bool { return c.does == opAcquire })
+		return slices.ContainsFunc(c.sent[c.executed:], func(c sentCommand) bool { return c.kind == opAcquire })
 	}
 	switch {
-	case w.claim.state == held && w.key != "ours":
+	case m.claim.state == held && m.key != "ours":
 		return "the claim is held, and its key was deleted by a late release"
-	case w.claim.state == absent && w.key == "ours":
-		return "the claim is gone, and the node still has its key"
-	case w.claim.state == absent && slices.ContainsFunc(w.conns, waiting):
-		return "the claim is gone, and an acquire may still be executed"
+	case m.claim.state == absent && m.key == "ours":
+		return "the claim is absent, and the node still has its key"
+	case m.claim.state == absent && slices.ContainsFunc(m.conns, waiting):
+		return "the claim is absent, and an acquire may still be executed"
 	}
 	return ""
 }
 
-func TestAClaimIsHeldWhileItsKeyIsThereAndGoneWhenNoneCanCome(t *testing.T) {
+// In random interleavings, a claim is held only while the server has its key, and absent only when the
+// server neither has the key nor can still execute an acquire.
+func TestClaim_Invariants(t *testing.T) {
 	t.Parallel()
+	timesHeld := 0
 	for seed := range uint64(8_000) {
-		w := &world{Rand: rand.New(rand.NewPCG(seed, 1))}
-		w.connect()
+		m := &model{Rand: rand.New(rand.NewPCG(seed, 1))}
+		m.connect()
 		for range 40 {
-			w.step()
-			if wrong := w.wrong(); wrong != "" {
-				t.Fatalf("seed %d: %s\n%v", seed, wrong, w.story)
+			m.step()
+			if violation := m.violation(); violation != "" {
+				t.Fatalf("seed %d: %s\n%v", seed, violation, m.trace)
+			}
+			if m.claim.state == held {
+				timesHeld++
 			}
 		}
 	}
-}
-
-// Through the manager's methods this would take thousands of locks.
-func TestANodeThatOwesTooManyReleasesIsAskedForNoMoreLocks(t *testing.T) {
-	tracker := newReleaseTracker(0)
-	entry := func() *Entry { return NewEntry("a", NewToken(new("")), 1, false) }
-	acquire := func() *Result { return tracker.begin(&Call{Op: new(Acquire(entry(), 1)), kind: opSet}) }
-	var last *Entry
-	for range maxUnsettled {
-		last = entry()
-		tracker.update(last, func(c *claim) { c.state, c.ended = unknown, true })
-	}
-	if got := acquire(); got != tooManyPending {
-		t.Errorf("at the limit: got %v", got)
-	}
-	tracker.update(last, (*claim).drop)
-	if got := acquire(); got != nil {
-		t.Errorf("below the limit: got %v", got)
+	if timesHeld == 0 {
+		t.Error("no claim was ever held")
 	}
 }

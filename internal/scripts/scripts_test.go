@@ -6,7 +6,7 @@ import (
 )
 
 // Some proxies refuse a script unless it names each command literally.
-func TestAll_LiteralCommands(t *testing.T) {
+func TestScripts_LiteralCommands(t *testing.T) {
 	computed := regexp.MustCompile(`redis\.p?call([^(]|\([^'])`)
 	for _, script := range All {
 		if found := computed.FindString(script); found != "" {

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// FuzzParseNode: whatever the text, there is no panic, every error is an *Error,
-// no password shows, and the name of what was accepted leads to the same address.
+// No input causes a panic, every error is an *Error, no password is revealed, and the name of an accepted
+// node parses to the same address.
 func FuzzParseNode(f *testing.F) {
 	for _, text := range []string{
 		"redis://localhost:6379/2", "rediss://us3rname:passw0rd@h?ssl_cert_reqs=CERT_NONE", "unix://:passw0rd@/run/s?db=1",
@@ -28,7 +28,7 @@ func FuzzParseNode(f *testing.F) {
 	})
 }
 
-// FuzzParseNodes is FuzzParseNode for the other forms.
+// The guarantees of FuzzParseNode also hold for lists and mappings.
 func FuzzParseNodes(f *testing.F) {
 	for _, text := range []string{
 		`"redis://:passw0rd@a,redis://b"`, `["redis://a", ["b", 6379], {"host": "c"}, "/d"]`, `"a:1,b:2 /c"`, `[[["h", 1]]]`,
@@ -50,13 +50,13 @@ func checkParsed(t *testing.T, text string, nodes []Node, err error) {
 	if _, ok := errors.AsType[*Error](err); err != nil && !ok {
 		t.Fatalf("%T is no *Error: %v", err, err)
 	}
-	told := names(nodes)
+	output := names(nodes)
 	if err != nil {
-		told = err.Error()
+		output = err.Error()
 	}
-	for _, secret := range slipped(text) {
-		if strings.Contains(told, secret) {
-			t.Errorf("%q shows %q", told, secret)
+	for _, secret := range possibleSecrets(text) {
+		if strings.Contains(output, secret) {
+			t.Errorf("%q shows %q", output, secret)
 		}
 	}
 	for _, n := range nodes {
@@ -66,10 +66,10 @@ func checkParsed(t *testing.T, text string, nodes []Node, err error) {
 	}
 }
 
-// slipped are the words that may belong to a password, also where the rest makes
-// no sense: in a URI, from the first colon to the last @, and all that follows the
-// key; in a mapping, the value. A word that stands elsewhere too tells nothing.
-func slipped(text string) (words []string) {
+// possibleSecrets returns the words that may belong to a password, even in invalid input: in a URI, from
+// the first colon to the last @, and all that follows the key; in a mapping, the value. It omits words
+// that also occur elsewhere.
+func possibleSecrets(text string) (words []string) {
 	if strings.HasPrefix(strings.TrimPrefix(text, "unix:"), "/") && !strings.Contains(text, "?") {
 		return nil // a path, whatever words it has
 	}
@@ -93,7 +93,7 @@ var (
 	socketAfterUserinfo = regexp.MustCompile(`(?i)^(unix://.*@)/[^?]*`)
 )
 
-// checkName wants a name that leads back to the node's address.
+// checkName checks that the node's name parses to its address.
 func checkName(t *testing.T, n Node) {
 	t.Helper()
 	name := n.Name()

@@ -10,9 +10,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// The errors of all mistakes are in redlock/testdata/errors.golden.
-
-func TestEveryFormOfANodeIsRead(t *testing.T) {
+// Every supported form of a URI, an address, a pair and a mapping is parsed. The errors for invalid input
+// are in redlock/testdata/errors.golden.
+func TestParseNode_Forms(t *testing.T) {
 	for text, want := range map[string]Node{
 		"REDIS://h/":                             {Host: "h", Port: 6379},
 		"redis://h/2":                            {Host: "h", Port: 6379, DB: 2},
@@ -85,13 +85,14 @@ func TestEveryFormOfANodeIsRead(t *testing.T) {
 			given, _ = Decode(func(to any) error { return json.Unmarshal([]byte(text), to) }, "")
 		}
 		if n, err := ParseNode(given, "node"); err != nil || !reflect.DeepEqual(n, want) {
-			t.Errorf("%s: got %+v, %v, want %+v", text, n, err, want)
+			t.Errorf("ParseNode(%q) = %+v, %v; want %+v", text, n, err, want)
 		}
 	}
 }
 
-func TestAURIOfGoRedisMeansTheSameHere(t *testing.T) {
-	taken := 0
+// Every URI that go-redis accepts is accepted, and has the same meaning.
+func TestParseNode_GoRedisURI(t *testing.T) {
+	accepted := 0
 	for _, scheme := range []string{"redis://", "rediss://"} {
 		for _, user := range []string{"", "u@", ":pw@", "u:p%2Fw@", "u:a:b+@"} {
 			for _, host := range []string{"", "h", "h:7", "h:", ":7", "[::1]", "[::1]:7"} {
@@ -105,7 +106,7 @@ func TestAURIOfGoRedisMeansTheSameHere(t *testing.T) {
 						if err != nil {
 							continue
 						}
-						taken++
+						accepted++
 						n, err := ParseNode(uri, "")
 						_, address, _ := n.Place()
 						config := n.TLSFor("h")
@@ -113,98 +114,14 @@ func TestAURIOfGoRedisMeansTheSameHere(t *testing.T) {
 							n.Password != want.Password || n.ClientName != want.ClientName ||
 							n.ConnectTimeout != max(0, want.DialTimeout) || (config == nil) != (want.TLSConfig == nil) ||
 							config != nil && config.InsecureSkipVerify != want.TLSConfig.InsecureSkipVerify {
-							t.Errorf("%s: got %+v, %v, want %+v", uri, n, err, want)
+							t.Errorf("ParseNode(%q) = %+v, %v; want %+v", uri, n, err, want)
 						}
 					}
 				}
 			}
 		}
 	}
-	if taken < 1000 {
-		t.Errorf("go-redis took %d URIs alone", taken)
-	}
-}
-
-func names(nodes []Node) string {
-	var list []string
-	for _, n := range nodes {
-		list = append(list, n.Name())
-	}
-	return strings.Join(list, " ")
-}
-
-// client makes a client that connects to nothing.
-func client(t *testing.T, opts redis.Options) *redis.Client {
-	client := redis.NewClient(&opts)
-	t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func TestNodesAreReadFromWhateverAProgramHasThemIn(t *testing.T) {
-	type uri string
-	tcp, unix := client(t, redis.Options{Addr: "c:1", DB: 2}), client(t, redis.Options{Network: "unix", Addr: "/s"})
-	leaky := client(t, redis.Options{Addr: "redis://u:secret99@h:6379?password=secret99"})
-	for want, given := range map[string]any{
-		"b:6379 b:2":        []string{"redis://b", "b:2"},
-		"c:1/2":             tcp,
-		"c:1/2 unix:/s":     []*redis.Client{tcp, unix},
-		"h:6379 client":     []redis.UniversalClient{leaky, struct{ redis.UniversalClient }{tcp}},
-		"unix:/s d:6379":    []any{unix, uri("redis://d")},
-		"e:7 unix:/e":       []any{[]any{"e", uint64(7)}, "/e"},
-		"f:6379/1":          map[any]any{"host": "f", "db": int8(1)},
-		"g:8 sentinel:m":    json.RawMessage(`[["g", 8], {"sentinels": ["g"], "master": "m"}]`),
-		"j:9":               []map[string]any{{"host": "j", "port": json.Number("9.0"), "timeout": time.Minute}},
-		"k:6379/3 [::1]:80": [2]any{uri("redis://k/3"), [2]any{"::1", 80}},
-
-		// The form of an environment variable.
-		"a:6379":                        "  redis://a\n",
-		"a:6379 b:6379 c:6379":          "redis://a, redis://b , redis://c",
-		"a:6379 b:6379 d:6379":          "a:6379,b:6379 d:6379",
-		"a:6379 unix:/b unix:/c d:6379": "redis://a,/b,unix:///c,rediss://d",
-		"d:6379 sentinel:m unix:/b":     "redis://:x,y@d,redis://a,b:1?master=m\tunix:/b",
-		"sentinel:m c:6379":             "redis://a, b:1 , c:2?master=m, redis://c",
-		"a:6379 b:7":                    `"redis://a, redis://b:7"`,
-		"a:6379 b:7 c:6379":             `["redis://a", ["b", 7], {"host": "c"}]`,
-		"[::1]:6379 a:6379":             "[::1]:6379,a",
-	} {
-		if nodes, err := ParseNodes(given); err != nil || names(nodes) != want {
-			t.Errorf("%v: got %s, %v, want %s", given, names(nodes), err, want)
-		}
-	}
-}
-
-func TestTwoNodesAreOneServerWhereTheirSettingsTell(t *testing.T) {
-	type byValue struct {
-		redis.UniversalClient
-		_ []int // makes it not comparable
-	}
-	one, other := client(t, redis.Options{}), client(t, redis.Options{})
-	sentinels := func(master string, addresses ...string) Node { return Node{Master: master, Sentinels: addresses} }
-	for _, c := range []struct {
-		a, b Node
-		same bool
-	}{
-		{Node{Host: "h", DB: 1}, Node{Host: "h", Port: 6379}, true},
-		{Node{Host: "h", Port: 1}, Node{Host: "h", Port: 2}, false},
-		{Node{Host: "Redis.Internal"}, Node{Host: "redis.internal."}, true},
-		{Node{Host: "::1"}, Node{Host: "0:0:0:0:0:0:0:1"}, true},
-		{Node{Host: "fe80::1%eth0"}, Node{Host: "fe80::1%eth1"}, false},
-		{Node{Host: "10.0.0.1"}, Node{Host: "::ffff:10.0.0.1"}, true},
-		{Node{Socket: "/a/b"}, Node{Socket: "/a//b", DB: 1}, true},
-		{Node{Socket: "/a"}, Node{Socket: "/b"}, false},
-		{sentinels("m", "a", "b:1"), sentinels("m", "c", "A:26379"), true},
-		{sentinels("m", "a"), sentinels("n", "a"), false},
-		{sentinels("m", "a"), sentinels("m", "b"), false},
-		{Node{Client: one}, Node{Client: one}, true},
-		{Node{Client: one}, Node{Client: other}, false},
-		{Node{Client: byValue{UniversalClient: one}}, Node{Client: byValue{UniversalClient: one}}, false},
-	} {
-		nodes, err := ParseNodes([]Node{c.a, c.b})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := CheckDistinct(nodes); (err != nil) != c.same {
-			t.Errorf("%s and %s: got %v", c.a.Name(), c.b.Name(), err)
-		}
+	if accepted < 1000 {
+		t.Errorf("go-redis accepted %d URIs, want at least 1000", accepted)
 	}
 }

@@ -1,0 +1,78 @@
+package settings
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func names(nodes []Node) string {
+	var list []string
+	for _, n := range nodes {
+		list = append(list, n.Name())
+	}
+	return strings.Join(list, " ")
+}
+
+// client makes a client that connects to nothing.
+func client(t *testing.T, opts redis.Options) *redis.Client {
+	client := redis.NewClient(&opts)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// A list of nodes can be a slice, an array, a map, a client, JSON or a delimited string.
+func TestParseNodes_Forms(t *testing.T) {
+	type uri string
+	tcp, unix := client(t, redis.Options{Addr: "c:1", DB: 2}), client(t, redis.Options{Network: "unix", Addr: "/s"})
+	leaky := client(t, redis.Options{Addr: "redis://u:secret99@h:6379?password=secret99"})
+	for want, given := range map[string]any{
+		"b:6379 b:2":        []string{"redis://b", "b:2"},
+		"c:1/2":             tcp,
+		"c:1/2 unix:/s":     []*redis.Client{tcp, unix},
+		"h:6379 client":     []redis.UniversalClient{leaky, struct{ redis.UniversalClient }{tcp}},
+		"unix:/s d:6379":    []any{unix, uri("redis://d")},
+		"e:7 unix:/e":       []any{[]any{"e", uint64(7)}, "/e"},
+		"f:6379/1":          map[any]any{"host": "f", "db": int8(1)},
+		"g:8 sentinel:m":    json.RawMessage(`[["g", 8], {"sentinels": ["g"], "master": "m"}]`),
+		"j:9":               []map[string]any{{"host": "j", "port": json.Number("9.0"), "timeout": time.Minute}},
+		"k:6379/3 [::1]:80": [2]any{uri("redis://k/3"), [2]any{"::1", 80}},
+
+		// The form of an environment variable.
+		"a:6379":                        "  redis://a\n",
+		"a:6379 b:6379 c:6379":          "redis://a, redis://b , redis://c",
+		"a:6379 b:6379 d:6379":          "a:6379,b:6379 d:6379",
+		"a:6379 unix:/b unix:/c d:6379": "redis://a,/b,unix:///c,rediss://d",
+		"d:6379 sentinel:m unix:/b":     "redis://:x,y@d,redis://a,b:1?master=m\tunix:/b",
+		"sentinel:m c:6379":             "redis://a, b:1 , c:2?master=m, redis://c",
+		"a:6379 b:7":                    `"redis://a, redis://b:7"`,
+		"a:6379 b:7 c:6379":             `["redis://a", ["b", 7], {"host": "c"}]`,
+		"[::1]:6379 a:6379":             "[::1]:6379,a",
+	} {
+		if nodes, err := ParseNodes(given); err != nil || names(nodes) != want {
+			t.Errorf("ParseNodes(%v) = %s, %v; want %s", given, names(nodes), err, want)
+		}
+	}
+}
+
+// An error names the cause of a common mistake without quoting the input.
+func TestParseNodes_ErrorCause(t *testing.T) {
+	for input, cause := range map[string]string{
+		"REDIS_URL=redis://:s3cret@h":   "remove the variable name",
+		"s3cret=redis://h":              "remove the variable name",
+		`["redis://:s3cret@h"`:          "missing bracket or quote",
+		"s3cret://h":                    "unsupported URI scheme",
+		"redis://u:s3cret:1":            "misplaced colon",
+		"redis://$s3cret":               "only letters",
+		`{"host": "h:s3cret"}`:          "port must be a number",
+		`{"host": "redis://:s3cret@h"}`: "URI is not allowed",
+	} {
+		_, err := ParseNodes(input)
+		if err == nil || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%s: got %v, want %q and no secret", input, err, cause)
+		}
+	}
+}
