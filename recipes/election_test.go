@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -14,7 +16,7 @@ import (
 // campaign runs e until the test ends.
 func campaign(t *testing.T, e *recipes.Election, lead job) {
 	done := background(func() error { return e.Run(t.Context(), lead) })
-	t.Cleanup(func() { wantErr(t, <-done, context.Canceled) })
+	t.Cleanup(func() { require.ErrorIs(t, require.Receive(t, "the background call", done), context.Canceled) })
 	sleep(50 * time.Millisecond)
 }
 
@@ -32,18 +34,21 @@ func TestElection_Resign(t *testing.T) {
 		wantLeader := func(owner string) {
 			t.Helper()
 			got, err := b.Leader(t.Context())
-			must(t, err)
-			want(t, "Leader", got, owner)
-			want(t, "a.IsLeader", a.IsLeader(), owner == "a")
-			want(t, "b.IsLeader", b.IsLeader(), owner == "b")
+			require.NoError(t, err)
+			require.Equal(t, "Leader", got, owner)
+			require.Equal(t, "a.IsLeader", a.IsLeader(), owner == "a")
+			require.Equal(t, "b.IsLeader", b.IsLeader(), owner == "b")
 		}
 		errs := errorsOf(a)
 		a.Resign()
-		wantErr(t, errOf(a.Leader(t.Context())), recipes.ErrNoLeader)
+		require.ErrorIs(t, errOf(a.Leader(timeout(t, 0))), context.DeadlineExceeded)
+		require.ErrorIs(t, errOf(a.Leader(t.Context())), recipes.ErrNoLeader)
 		campaign(t, a, func(ctx context.Context, _ *redlock.Lock) error {
 			<-ctx.Done()
 			if t.Context().Err() == nil {
-				wantErr(t, context.Cause(ctx), recipes.ErrResigned)
+				if cause := context.Cause(ctx); !errors.Is(cause, recipes.ErrResigned) {
+					t.Errorf("the cause of the term = %v, want ErrResigned", cause)
+				}
 				sleep(12 * time.Second) // longer than the TTL
 			}
 			return ctx.Err()
@@ -58,7 +63,7 @@ func TestElection_Resign(t *testing.T) {
 		b.Resign()
 		sleep(3 * roundTrip)
 		wantLeader("a")
-		want(t, "reported errors", len(errs), 0)
+		require.Equal(t, "reported errors", len(errs), 0)
 	})
 }
 
@@ -73,11 +78,11 @@ func TestElection_Partition(t *testing.T) {
 		campaign(t, b, work(time.Hour))
 		n.each(func(node *fakeredis.Node) { p.host.Path(node).Blackhole(true) })
 		ttl := timeout(t, 10*time.Second+5*roundTrip)
-		wantErr(t, <-errs, redlock.ErrExpired)
+		require.ErrorIs(t, require.Receive(t, "OnError", errs), redlock.ErrExpired)
 		sleep(2 * time.Second)
-		want(t, "a leader within the margin", a.IsLeader() || b.IsLeader(), false)
+		require.Equal(t, "a leader within the margin", a.IsLeader() || b.IsLeader(), false)
 		<-ttl.Done()
-		want(t, "b.IsLeader", b.IsLeader(), true)
+		require.Equal(t, "b.IsLeader", b.IsLeader(), true)
 	})
 }
 
@@ -90,13 +95,13 @@ func TestElection_Backoff(t *testing.T) {
 		delays := make(map[time.Duration]bool)
 		for i := range 20 {
 			start := time.Now()
-			wantErr(t, <-errs, errJob)
+			require.ErrorIs(t, require.Receive(t, "OnError", errs), errJob)
 			if i > 5 {
-				wantBetween(t, "backoff", time.Since(start), time.Second, 2*time.Second+3*roundTrip)
+				require.Between(t, "backoff", time.Since(start), time.Second, 2*time.Second+3*roundTrip)
 				delays[time.Since(start)] = true
 			}
 		}
-		wantBetween(t, "distinct delays", len(delays), 10, 14)
+		require.Between(t, "distinct delays", len(delays), 10, 14)
 	})
 }
 
@@ -109,14 +114,14 @@ func TestElection_Outage(t *testing.T) {
 		errs := errorsOf(e)
 		campaign(t, e, work(time.Hour))
 		sleep(20 * time.Second)
-		wantErr(t, <-errs, redlock.ErrNoQuorum)
-		wantErr(t, errOf(e.Leader(t.Context())), redlock.ErrNoQuorum)
+		require.ErrorIs(t, require.Receive(t, "OnError", errs), redlock.ErrNoQuorum)
+		require.ErrorIs(t, errOf(e.Leader(t.Context())), redlock.ErrNoQuorum)
 		n.each(func(node *fakeredis.Node) {
 			node.SetRole("master")
 			node.Start()
 		})
 		sleep(8 * time.Second)
-		want(t, "IsLeader", e.IsLeader(), true)
+		require.Equal(t, "IsLeader", e.IsLeader(), true)
 	})
 }
 
@@ -131,13 +136,11 @@ func TestElection_Misconfigured(t *testing.T) {
 		run := func() error { return recipes.NewElection(n.manager(), "leader").Run(timeout(t, 45*time.Second), fail) }
 		fault(n.nodes[0])
 		n.nodes[1].Kill()
-		want(t, "error", run(), context.DeadlineExceeded)
+		require.Equal(t, "error", run(), context.DeadlineExceeded)
 		n.nodes[1].Start()
 		sleep(time.Second) // the canceled attempt releases its key, which would make HSET fail
 		fault(n.nodes[2])
-		if err := run(); !errors.As(err, new(*redlock.ConfigError)) {
-			t.Errorf("error = %v, want a *ConfigError", err)
-		}
+		require.ErrorAs[*redlock.ConfigError](t, run())
 	})
 }
 
@@ -147,16 +150,16 @@ func TestElection_Shutdown(t *testing.T) {
 		m := n.manager()
 		e := recipes.NewElection(m, "leader")
 		stopped := false
-		wantErr(t, e.Run(timeout(t, time.Second), func(ctx context.Context, _ *redlock.Lock) error {
+		require.ErrorIs(t, e.Run(timeout(t, time.Second), func(ctx context.Context, _ *redlock.Lock) error {
 			<-ctx.Done()
 			sleep(time.Second)
 			stopped = true
 			return nil
 		}), context.DeadlineExceeded)
-		want(t, "stopped", stopped, true)
+		require.Equal(t, "stopped", stopped, true)
 		n.wantKeys("")
 		time.AfterFunc(time.Second, func() { m.Close(t.Context()) })
-		wantErr(t, e.Run(t.Context(), work(time.Hour)), redlock.ErrClosed)
+		require.ErrorIs(t, e.Run(timeout(t, time.Minute), work(time.Hour)), redlock.ErrClosed)
 		n.wantKeys("")
 	})
 }
@@ -169,10 +172,11 @@ func TestElection_Attempts(t *testing.T) {
 		errs := errorsOf(e)
 		campaign(t, e, work(time.Hour))
 		sleep(5 * time.Second)
-		must(t, leader.Unlock(t.Context()))
+		require.Equal(t, "IsLeader while another process leads", e.IsLeader(), false)
+		require.NoError(t, leader.Unlock(t.Context()))
 		sleep(3 * roundTrip)
-		want(t, "IsLeader", e.IsLeader(), true)
-		want(t, "reported errors", len(errs), 0)
+		require.Equal(t, "IsLeader", e.IsLeader(), true)
+		require.Equal(t, "reported errors", len(errs), 0)
 	})
 }
 
@@ -180,8 +184,12 @@ func TestElection_Attempts(t *testing.T) {
 func TestElection_Invalid(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		m := n.manager()
-		wantInvalid(t, recipes.NewElection(m, "leader").Run(t.Context(), nil), "lead")
-		wantInvalid(t, recipes.NewElection(m, "").Run(t.Context(), fail), "resource")
-		wantInvalid(t, recipes.NewElection(m, "leader", redlock.WithNoExpiry()).Run(t.Context(), fail), "auto_renew")
+		ctx := timeout(t, time.Minute)
+		requirelock.ConfigError(t, recipes.NewElection(m, "leader").Run(ctx, nil), "lead")
+		requirelock.ConfigError(t, recipes.NewElection(m, "").Run(ctx, fail), "resource")
+		requirelock.ConfigError(t, recipes.NewElection(m, "leader", redlock.WithNoExpiry()).Run(ctx, fail), "auto_renew")
 	})
 }
+
+// Run calls the leader's function as Manager.Do does.
+func TestElection_Callback(t *testing.T) { testCallback(t, asLeader) }

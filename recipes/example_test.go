@@ -18,7 +18,7 @@ func inMemory() (context.Context, *redlock.Manager, func()) {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), Owner: "worker-7"})
+	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), Owner: "worker-7", NodeTimeout: 5 * time.Second})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -2,16 +2,18 @@ package recipes_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -22,29 +24,22 @@ func periodic(period time.Duration, m *redlock.Manager) recipes.Job {
 	return recipes.Job{Manager: m, Name: "job", Period: period}
 }
 
-// wantStart checks whether a call has run the job, and that it has succeeded.
-func wantStart(t *testing.T, run bool) func(bool, error) {
-	return func(ran bool, err error) {
-		t.Helper()
-		wantErr(t, err, nil)
-		want(t, "ran", ran, run)
-	}
-}
-
 // With staggered, late, repeated and manual triggers, each period runs exactly once and no runs overlap.
 func TestJob_EveryPeriod(t *testing.T) {
 	const period = time.Second
 	simulateEach(t, map[string]bool{"healthy": false, "node down": true}, func(t *testing.T, n *network, down bool) {
 		managers := []*redlock.Manager{n.manager(), n.manager(), n.manager(), n.manager()}
-		periods := periods
+		periods := *periods
 		if down {
 			n.nodes[0].Kill()
-			periods /= 5
+			periods = min(periods, 200)
 		}
 		var running atomic.Bool
 		count := func(runs *atomic.Int32) job {
 			return func(context.Context, *redlock.Lock) error {
-				want(t, "overlap", running.Swap(true), false)
+				if running.Swap(true) {
+					t.Error("two runs overlap")
+				}
 				defer running.Store(false)
 				runs.Add(1)
 				sleep(10 * time.Millisecond)
@@ -54,7 +49,7 @@ func TestJob_EveryPeriod(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 1))
 		runs := make([]atomic.Int32, periods)
 		var manual atomic.Int32
-		var calls sync.WaitGroup
+		var calls errgroup.Group
 		for i := range runs {
 			scheduled := time.Now()
 			for r, m := range managers {
@@ -65,29 +60,32 @@ func TestJob_EveryPeriod(t *testing.T) {
 				}
 				late := time.Duration(rng.Int64N(int64(5 * period)))
 				kind := rng.IntN(8)
-				calls.Go(func() {
-					switch {
-					case kind == 0 || i%7 == 0: // every seventh period has only late triggers
+				calls.Go(func() error {
+					if kind == 0 || i%7 == 0 { // every seventh period has only late triggers
 						sleep(late)
-						wantErr(t, errOf(j.RunAt(t.Context(), scheduled, count(&runs[i]))), nil)
-					case kind == 1: // repeated, around a manual run
-						sleep(stagger)
-						wantErr(t, errOf(j.Run(t.Context(), count(&runs[i]))), nil)
-						wantStart(t, true)(j.RunKey(t.Context(), fmt.Sprint("manual-", i, "-", r), count(&manual)))
-						wantStart(t, false)(j.RunAt(t.Context(), scheduled, count(&runs[i])))
-					default:
-						sleep(stagger)
-						wantErr(t, errOf(j.Run(t.Context(), count(&runs[i]))), nil)
+						return errOf(j.RunAt(t.Context(), scheduled, count(&runs[i])))
 					}
+					sleep(stagger)
+					if _, err := j.Run(t.Context(), count(&runs[i])); err != nil || kind != 1 {
+						return err
+					}
+					// Repeat the trigger after a manual run.
+					if ran, err := j.RunKey(t.Context(), fmt.Sprint("manual-", i, "-", r), count(&manual)); !ran || err != nil {
+						return fmt.Errorf("RunKey = %v, %v; want true, nil", ran, err)
+					}
+					if ran, err := j.RunAt(t.Context(), scheduled, count(&runs[i])); ran || err != nil {
+						return fmt.Errorf("repeated RunAt = %v, %v; want false, nil", ran, err)
+					}
+					return nil
 				})
 			}
 			sleep(period)
 		}
-		calls.Wait()
+		require.NoError(t, calls.Wait())
 		for i := range runs {
-			want(t, fmt.Sprint("runs of period ", i), runs[i].Load(), 1)
+			require.Equal(t, fmt.Sprint("runs of period ", i), runs[i].Load(), 1)
 		}
-		want(t, "manual runs", manual.Load() > 0, true)
+		require.Equal(t, "manual runs", manual.Load() > 0, true)
 	})
 }
 
@@ -98,18 +96,18 @@ func TestJob_ManualRun(t *testing.T) {
 		at := func(ctx context.Context, call func(recipes.Job)) {
 			m := n.manager()
 			call(periodic(day, m))
-			must(t, m.Close(ctx))
+			require.NoError(t, m.Close(ctx))
 		}
 		at(t.Context(), func(j recipes.Job) {
 			ran, err := j.Run(t.Context(), fail)
-			want(t, "ran", ran, true)
-			wantErr(t, err, errJob)
+			require.Equal(t, "ran", ran, true)
+			require.ErrorIs(t, err, errJob)
 		})
 		sleep(12 * time.Hour)
 		at(t.Context(), func(j recipes.Job) {
 			wantStart(t, false)(j.Run(t.Context(), fail))
 			wantStart(t, true)(j.RunKey(t.Context(), "by hand", work(0)))
-			must(t, j.Manager.Do(t.Context(), j.Name, work(0)))
+			require.NoError(t, j.Manager.Do(t.Context(), j.Name, work(0)))
 		})
 		sleep(12 * time.Hour)
 		at(t.Context(), func(j recipes.Job) { wantStart(t, true)(j.Run(t.Context(), work(0))) })
@@ -127,11 +125,11 @@ func TestJob_Blocked(t *testing.T) {
 		sleep(time.Minute)
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithWait(0)}} {
 			ran, err := other.Run(t.Context(), fail, opts...)
-			want(t, "ran", ran, false)
-			wantErr(t, err, recipes.ErrBlocked)
+			require.Equal(t, "ran", ran, false)
+			require.ErrorIs(t, err, recipes.ErrBlocked)
 		}
 		wantStart(t, true)(other.Run(t.Context(), work(0), redlock.WithWait(time.Minute)))
-		must(t, <-done)
+		require.NoError(t, require.Receive(t, "the background call", done))
 	})
 }
 
@@ -140,22 +138,22 @@ func TestJob_Losers(t *testing.T) {
 	waits := map[string]time.Duration{"no wait": 0, "long wait": time.Hour}
 	simulateEach(t, waits, func(t *testing.T, n *network, wait time.Duration) {
 		var runs atomic.Int32
-		var calls sync.WaitGroup
+		var calls errgroup.Group
 		for range 100 {
 			j := periodic(day, n.manager())
-			calls.Go(func() {
+			calls.Go(func() error {
 				start := time.Now()
 				ran, err := j.Run(t.Context(), work(time.Minute), redlock.WithWait(wait))
-				wantErr(t, err, nil)
 				if ran {
 					runs.Add(1)
-				} else {
-					wantBetween(t, "delay", time.Since(start), 0, time.Second)
+				} else if delay := time.Since(start); delay > time.Second {
+					t.Errorf("Run returned after %v without a run, want 1s at most", delay)
 				}
+				return err
 			})
 		}
-		calls.Wait()
-		want(t, "runs", runs.Load(), 1)
+		require.NoError(t, calls.Wait())
+		require.Equal(t, "runs", runs.Load(), 1)
 	})
 }
 
@@ -171,7 +169,7 @@ func TestJob_Crash(t *testing.T) {
 		j := recipes.Job{Manager: n.manager(), Name: "job"}
 		wantStart(t, false)(j.RunKey(t.Context(), "1", fail))
 		wantStart(t, true)(j.RunKey(t.Context(), "2", work(0)))
-		wantErr(t, <-done, redlock.ErrExpired)
+		require.ErrorIs(t, require.Receive(t, "the background call", done), redlock.ErrExpired)
 	})
 }
 
@@ -190,25 +188,25 @@ func TestJob_Outage(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", step), func(t *testing.T) {
 				simulate(t, func(t *testing.T, n *network) {
 					var runs atomic.Int32
-					var triggers sync.WaitGroup
+					var triggers errgroup.Group
 					managers := []*redlock.Manager{n.manager(), n.manager()}
 					for _, m := range managers {
-						must(t, m.Ping(t.Context()))
+						require.NoError(t, m.Ping(t.Context()))
 					}
 					for _, m := range managers {
-						triggers.Go(func() {
-							wantErr(t, errOf(call(t.Context(), m, func(context.Context, *redlock.Lock) error {
+						triggers.Go(func() error {
+							return errOf(call(t.Context(), m, func(context.Context, *redlock.Lock) error {
 								runs.Add(1)
 								return nil
-							})), nil)
+							}))
 						})
 					}
 					sleep(time.Duration(step)*roundTrip/2 + roundTrip/4)
 					n.each((*fakeredis.Node).Kill)
 					sleep(6 * time.Second)
 					n.each((*fakeredis.Node).Start)
-					triggers.Wait()
-					want(t, "runs", runs.Load(), 1)
+					require.NoError(t, triggers.Wait())
+					require.Equal(t, "runs", runs.Load(), 1)
 				})
 			})
 		}
@@ -226,7 +224,7 @@ func TestJob_Retention(t *testing.T) {
 		wantStart(t, false)(j.RunAt(t.Context(), scheduled.In(time.FixedZone("east", 3600)), fail))
 		wantStart(t, false)(j.RunKey(t.Context(), "key", fail))
 		sleep(3 * time.Second)
-		wantInvalid(t, errOf(j.RunAt(t.Context(), scheduled, fail)), "scheduled")
+		requirelock.ConfigError(t, errOf(j.RunAt(t.Context(), scheduled, fail)), "scheduled")
 		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
 	})
 }
@@ -237,7 +235,7 @@ func TestJob_MonthlyKey(t *testing.T) {
 		p := n.start(redlock.Config{})
 		wantStart(t, true)(periodic(0, p.m).RunKey(t.Context(), "2000-01", work(0)))
 		if left := n.nodes[0].PTTL("job:run:2000-01"); left < 32*day {
-			t.Errorf("the run is remembered for %v", left)
+			t.Errorf("PTTL of the mark = %v, want at least 32 days", left)
 		}
 	})
 }
@@ -258,9 +256,9 @@ func TestJob_DistantNode(t *testing.T) {
 			n.nodes[2].SetDelay(delay, delay)
 			p := n.start(redlock.Config{})
 			wantStart(t, true)(periodic(0, p.m).RunKey(t.Context(), "key", work(0)))
-			must(t, p.m.Close(t.Context()))
+			require.NoError(t, p.m.Close(t.Context()))
 			p.host.Crash()
-			want(t, "marked", n.nodes[2].Exists("job:run:key"), true)
+			require.Equal(t, "marked", n.nodes[2].Exists("job:run:key"), true)
 		})
 	}
 }
@@ -280,8 +278,11 @@ func TestJob_CutOff(t *testing.T) {
 				})
 				sleep(time.Duration(step)*roundTrip/2 + roundTrip/4)
 				n.each(func(node *fakeredis.Node) { p.host.Path(node).Blackhole(true) })
-				err := <-done
+				err := require.Receive(t, "the background call", done)
 				p.host.Crash()
+				if !ran && err == nil {
+					t.Fatal("RunKey = false, nil; want a run or an error")
+				}
 				if !ran && strings.Contains(err.Error(), `release "job:run:key"`) {
 					_ = other.ForceUnlock(t.Context(), "job:run:key")
 				}
@@ -300,21 +301,21 @@ func TestJob_Errors(t *testing.T) {
 			"Manager": {Period: day}, "Name": {Manager: m, Period: day}, "Period": periodic(0, m),
 			"Retention": {Manager: m, Name: "job", Period: day, Retention: -1},
 		} {
-			wantInvalid(t, errOf(bad.Run(t.Context(), fail)), field)
+			requirelock.ConfigError(t, errOf(bad.Run(t.Context(), fail)), field)
 		}
-		wantInvalid(t, errOf(j.Run(t.Context(), nil)), "fn")
-		wantInvalid(t, errOf(j.RunKey(t.Context(), "", fail)), "key")
-		wantInvalid(t, errOf(j.RunKey(t.Context(), strings.Repeat("k", 2000), fail)), "resource")
-		wantInvalid(t, errOf(j.RunAt(t.Context(), time.Time{}, fail)), "scheduled")
-		wantInvalid(t, errOf(j.RunAt(t.Context(), time.Now().AddDate(1, 0, 0), fail)), "scheduled")
-		wantInvalid(t, errOf(j.Run(t.Context(), fail, redlock.WithWait(-1))), "WithWait")
-		wantInvalid(t, errOf(j.Run(t.Context(), fail, redlock.WithNoExpiry())), "auto_renew")
-		wantErr(t, errOf(j.Run(timeout(t, 0), fail)), context.DeadlineExceeded)
+		requirelock.ConfigError(t, errOf(j.Run(t.Context(), nil)), "fn")
+		requirelock.ConfigError(t, errOf(j.RunKey(t.Context(), "", fail)), "key")
+		requirelock.ConfigError(t, errOf(j.RunKey(t.Context(), strings.Repeat("k", 2000), fail)), "resource")
+		requirelock.ConfigError(t, errOf(j.RunAt(t.Context(), time.Time{}, fail)), "scheduled")
+		requirelock.ConfigError(t, errOf(j.RunAt(t.Context(), time.Now().AddDate(1, 0, 0), fail)), "scheduled")
+		requirelock.ConfigError(t, errOf(j.Run(t.Context(), fail, redlock.WithWait(-1))), "WithWait")
+		requirelock.ConfigError(t, errOf(j.Run(t.Context(), fail, redlock.WithNoExpiry())), "auto_renew")
+		require.ErrorIs(t, errOf(j.Run(timeout(t, 0), fail)), context.DeadlineExceeded)
 		n.wantKeys("")
 		n.each((*fakeredis.Node).Kill)
 		err := errOf(j.Run(t.Context(), fail))
-		wantErr(t, err, redlock.ErrNoQuorum)
-		want(t, "blocked", errors.Is(err, recipes.ErrBlocked), false)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.NotErrorIs(t, err, recipes.ErrBlocked)
 		n.each((*fakeredis.Node).Start)
 		wantStart(t, true)(j.Run(t.Context(), work(0)))
 	})
@@ -324,9 +325,38 @@ func TestJob_Errors(t *testing.T) {
 func TestJob_RestartGuard(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		j := periodic(day, n.admitted(redlock.Config{TTL: 3 * time.Second, RestartGuard: 5 * time.Second}))
-		wantInvalid(t, errOf(j.Run(t.Context(), fail)), "Retention")
+		requirelock.ConfigError(t, errOf(j.Run(t.Context(), fail)), "Retention")
 		j.MarkManager = n.manager()
 		wantStart(t, true)(j.Run(t.Context(), work(time.Minute)))
 		wantStart(t, false)(j.Run(t.Context(), fail))
+	})
+}
+
+// Run, RunAt and RunKey call their function as Manager.Do does.
+func TestJob_Callback(t *testing.T) {
+	for name, run := range map[string]recipe{
+		"Run": func(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+			return errOf(periodic(day, m).Run(ctx, fn, opts...))
+		},
+		"RunAt": func(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+			return errOf(periodic(0, m).RunAt(ctx, time.Now(), fn, opts...))
+		},
+		"RunKey": func(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+			return errOf(periodic(0, m).RunKey(ctx, "key", fn, opts...))
+		},
+	} {
+		t.Run(name, func(t *testing.T) { testCallback(t, run) })
+	}
+}
+
+// Retention replaces the default time for which a run is remembered.
+func TestJob_CustomRetention(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		j := recipes.Job{Manager: n.manager(), Name: "job", Retention: time.Minute}
+		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
+		sleep(59 * time.Second)
+		wantStart(t, false)(j.RunKey(t.Context(), "key", fail))
+		sleep(2 * time.Second)
+		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
 	})
 }

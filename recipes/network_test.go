@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -58,7 +59,7 @@ func (n *network) start(cfg redlock.Config) process {
 		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprint("node", i), Dialer: host.DialContext})
 	}
 	m, err := redlock.New(cfg)
-	must(n.t, err)
+	require.NoError(n.t, err)
 	n.t.Cleanup(func() { m.Close(n.t.Context()) })
 	return process{m, host}
 }
@@ -69,7 +70,7 @@ func (n *network) manager() *redlock.Manager { return n.start(redlock.Config{}).
 func (n *network) admitted(cfg redlock.Config) *redlock.Manager {
 	m := n.start(cfg).m
 	if cfg.RestartGuard > 0 {
-		must(n.t, m.Admit(n.t.Context()))
+		require.NoError(n.t, m.Admit(n.t.Context()))
 	}
 	return m
 }
@@ -78,7 +79,7 @@ func (n *network) admitted(cfg redlock.Config) *redlock.Manager {
 func (n *network) hold(resource string) *redlock.Lock {
 	n.t.Helper()
 	lock, err := n.manager().TryLock(n.t.Context(), resource, redlock.WithTTL(time.Hour))
-	must(n.t, err)
+	require.NoError(n.t, err)
 	return lock
 }
 
@@ -94,7 +95,7 @@ func (n *network) wantKeys(keys string) {
 	sleep(5 * roundTrip)
 	for _, node := range n.nodes {
 		locks := slices.DeleteFunc(node.Keys(), func(key string) bool { return strings.Contains(key, "}:queue:") })
-		want(n.t, "keys", strings.Join(locks, " "), keys)
+		require.Equal(n.t, "keys", strings.Join(locks, " "), keys)
 	}
 }
 
@@ -126,3 +127,15 @@ func work(d time.Duration) job {
 }
 
 func fail(context.Context, *redlock.Lock) error { return errJob }
+
+// errOf discards the first of two results.
+func errOf[T any](_ T, err error) error { return err }
+
+// wantStart returns an assertion that a call has succeeded, and has run the job if and only if run is set.
+func wantStart(t *testing.T, run bool) func(bool, error) {
+	return func(ran bool, err error) {
+		t.Helper()
+		require.NoError(t, err)
+		require.Equal(t, "ran", ran, run)
+	}
+}

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -9,23 +10,20 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// periods is the length of the main scenarios in TestOnce_EveryPeriod and TestJob_EveryPeriod.
-var periods = 1000
+// The default is enough for every combination of triggers. `make test-all` also runs 1,000 periods.
+var periods = flag.Int("periods", 50, "number of periods in TestOnce_EveryPeriod and TestJob_EveryPeriod")
 
 func every(period time.Duration, m *redlock.Manager) recipes.Once {
 	return recipes.Once{Manager: m, Name: "job", Period: period}
-}
-
-func wantRun(t *testing.T, once recipes.Once, run bool) {
-	t.Helper()
-	ran, err := once.Do(t.Context(), work(0))
-	wantErr(t, err, nil)
-	want(t, "ran", ran, run)
 }
 
 // Three processes run each period exactly once. Once reads no wall clock, so clock skew only
@@ -38,12 +36,12 @@ func TestOnce_EveryPeriod(t *testing.T) {
 		fault   func(*fakeredis.Node)
 	}
 	simulateEach(t, map[string]scenario{
-		"shared trigger":             {periods, 0, nil},
-		"own triggers":               {periods, period / 4, nil},
-		"shared trigger, node down":  {periods, 0, (*fakeredis.Node).Kill},
-		"own triggers, node down":    {periods, period / 4, (*fakeredis.Node).Kill},
-		"shared trigger, node hangs": {100, 0, (*fakeredis.Node).Pause},
-		"largest skew":               {100, period * 3 / 10, nil},
+		"shared trigger":             {*periods, 0, nil},
+		"own triggers":               {*periods, period / 4, nil},
+		"shared trigger, node down":  {*periods, 0, (*fakeredis.Node).Kill},
+		"own triggers, node down":    {*periods, period / 4, (*fakeredis.Node).Kill},
+		"shared trigger, node hangs": {min(*periods, 100), 0, (*fakeredis.Node).Pause},
+		"largest skew":               {min(*periods, 100), period * 3 / 10, nil},
 	}, func(t *testing.T, n *network, s scenario) {
 		managers := []*redlock.Manager{n.manager(), n.manager(), n.manager()}
 		if s.fault != nil {
@@ -51,7 +49,7 @@ func TestOnce_EveryPeriod(t *testing.T) {
 		}
 		rng := rand.New(rand.NewPCG(1, 1))
 		runs := make([]atomic.Int32, s.periods)
-		var calls sync.WaitGroup
+		var calls errgroup.Group
 		for i := range runs {
 			var jitter time.Duration
 			if i%5 == 4 {
@@ -60,20 +58,20 @@ func TestOnce_EveryPeriod(t *testing.T) {
 			n.each(func(node *fakeredis.Node) { node.SetJitter(jitter) })
 			for _, m := range managers {
 				late := s.skew * time.Duration(rng.IntN(3)) / 2
-				calls.Go(func() {
+				calls.Go(func() error {
 					sleep(late)
-					wantErr(t, errOf(every(period, m).Do(t.Context(), func(context.Context, *redlock.Lock) error {
+					return errOf(every(period, m).Do(t.Context(), func(context.Context, *redlock.Lock) error {
 						runs[i].Add(1)
 						sleep(time.Millisecond)
 						return nil
-					})), nil)
+					}))
 				})
 			}
 			sleep(period)
 		}
-		calls.Wait()
+		require.NoError(t, calls.Wait())
 		for i := range runs {
-			want(t, fmt.Sprint("runs of period ", i), runs[i].Load(), 1)
+			require.Equal(t, fmt.Sprint("runs of period ", i), runs[i].Load(), 1)
 		}
 	})
 }
@@ -87,11 +85,11 @@ func TestOnce_LongJob(t *testing.T) {
 		done := background(func() error { return errOf(long.Do(t.Context(), work(2*period+time.Second))) })
 		ticks := time.Tick(period)
 		<-ticks
-		wantRun(t, other, false)
+		wantStart(t, false)(other.Do(t.Context(), work(0)))
 		start := <-ticks
-		wantRun(t, other, true)
-		wantBetween(t, "delay", time.Since(start), time.Second, period/2)
-		must(t, <-done)
+		wantStart(t, true)(other.Do(t.Context(), work(0)))
+		require.Between(t, "delay", time.Since(start), time.Second, period/2)
+		require.NoError(t, require.Receive(t, "the background call", done))
 	})
 }
 
@@ -104,8 +102,8 @@ func TestOnce_Crash(t *testing.T) {
 			done := background(func() error { return errOf(every(period, p.m).Do(t.Context(), work(time.Hour))) })
 			sleep(period)
 			p.host.Crash()
-			wantRun(t, every(period, n.start(cfg).m), true)
-			wantErr(t, <-done, redlock.ErrExpired)
+			wantStart(t, true)(every(period, n.start(cfg).m).Do(t.Context(), work(0)))
+			require.ErrorIs(t, require.Receive(t, "the background call", done), redlock.ErrExpired)
 			sleep(period)
 		}
 	})
@@ -120,15 +118,15 @@ func TestOnce_Failure(t *testing.T) {
 			sleep(20 * time.Second)
 			return redlock.ErrTaken // must not be mistaken for another caller's period
 		})
-		want(t, "ran", ran, true)
-		wantErr(t, err, redlock.ErrTaken)
-		must(t, m.Close(t.Context()))
+		require.Equal(t, "ran", ran, true)
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.NoError(t, m.Close(t.Context()))
 		n.wantKeys("job:period")
 		other := every(time.Minute, n.manager())
 		sleep(19 * time.Second)
-		wantRun(t, other, false)
+		wantStart(t, false)(other.Do(t.Context(), work(0)))
 		sleep(2 * time.Second)
-		wantRun(t, other, true)
+		wantStart(t, true)(other.Do(t.Context(), work(0)))
 	})
 }
 
@@ -150,12 +148,12 @@ func TestOnce_TTL(t *testing.T) {
 		once := every(c.period, n.admitted(c.cfg))
 		once.MarkManager = n.manager()
 		var ttl time.Duration
-		must(t, errOf(once.Do(t.Context(), func(ctx context.Context, _ *redlock.Lock) error {
+		require.NoError(t, errOf(once.Do(t.Context(), func(ctx context.Context, _ *redlock.Lock) error {
 			state, err := once.Manager.Inspect(ctx, "job")
 			ttl = state.Remaining
 			return err
 		})))
-		wantBetween(t, "TTL", ttl, c.ttl-3*roundTrip, c.ttl)
+		require.Between(t, "TTL", ttl, c.ttl-3*roundTrip, c.ttl)
 	})
 }
 
@@ -164,19 +162,19 @@ func TestOnce_RestartGuard(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		cfg := redlock.Config{RestartGuard: 10 * time.Second}
 		first := every(time.Hour, n.admitted(cfg))
-		wantInvalid(t, errOf(first.Do(t.Context(), fail)), "Period")
+		requirelock.ConfigError(t, errOf(first.Do(t.Context(), fail)), "Period")
 		first.MarkManager = n.manager()
 		second := first
 		second.Manager = n.start(cfg).m
 		done := background(func() error { return errOf(first.Do(t.Context(), work(time.Hour))) })
 		sleep(15 * time.Second)
-		wantRun(t, second, false)
+		wantStart(t, false)(second.Do(t.Context(), work(0)))
 		n.each((*fakeredis.Node).StartEmpty)
 		sleep(time.Second)
-		wantErr(t, errOf(second.Do(t.Context(), fail)), redlock.ErrNoQuorum)
-		wantErr(t, <-done, redlock.ErrNotHeld)
+		require.ErrorIs(t, errOf(second.Do(t.Context(), fail)), redlock.ErrNoQuorum)
+		require.ErrorIs(t, require.Receive(t, "the background call", done), redlock.ErrNotHeld)
 		sleep(10 * time.Second)
-		wantRun(t, second, true)
+		wantStart(t, true)(second.Do(t.Context(), work(0)))
 	})
 }
 
@@ -186,18 +184,18 @@ func TestOnce_Errors(t *testing.T) {
 		m := n.manager()
 		once := every(time.Hour, m)
 		for field, bad := range map[string]recipes.Once{"Manager": {}, "Name": {Manager: m}, "Period": every(0, m)} {
-			wantInvalid(t, errOf(bad.Do(t.Context(), fail)), field)
+			requirelock.ConfigError(t, errOf(bad.Do(t.Context(), fail)), field)
 		}
-		wantInvalid(t, errOf(once.Do(t.Context(), nil)), "fn")
-		wantInvalid(t, errOf(once.Do(t.Context(), fail, redlock.WithTTL(-1))), "ttl")
-		wantInvalid(t, errOf(once.Do(t.Context(), fail, redlock.WithNoExpiry())), "auto_renew")
-		wantErr(t, errOf(once.Do(timeout(t, 0), fail)), context.DeadlineExceeded)
+		requirelock.ConfigError(t, errOf(once.Do(t.Context(), nil)), "fn")
+		requirelock.ConfigError(t, errOf(once.Do(t.Context(), fail, redlock.WithTTL(-1))), "ttl")
+		requirelock.ConfigError(t, errOf(once.Do(t.Context(), fail, redlock.WithNoExpiry())), "auto_renew")
+		require.ErrorIs(t, errOf(once.Do(timeout(t, 0), fail)), context.DeadlineExceeded)
 		n.wantKeys("")
 		n.each((*fakeredis.Node).Kill)
-		wantErr(t, errOf(once.Do(t.Context(), fail)), redlock.ErrNoQuorum)
+		require.ErrorIs(t, errOf(once.Do(t.Context(), fail)), redlock.ErrNoQuorum)
 		n.each((*fakeredis.Node).Start)
 		sleep(2 * time.Second)
-		wantRun(t, once, true)
+		wantStart(t, true)(once.Do(t.Context(), work(0)))
 	})
 }
 
@@ -205,9 +203,9 @@ func TestOnce_Errors(t *testing.T) {
 func TestOnce_CanceledWait(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		previous := n.hold("job")
-		wantErr(t, errOf(every(time.Hour, n.manager()).Do(timeout(t, time.Second), fail)), context.DeadlineExceeded)
-		must(t, previous.Unlock(t.Context()))
-		wantRun(t, every(time.Hour, n.manager()), true)
+		require.ErrorIs(t, errOf(every(time.Hour, n.manager()).Do(timeout(t, time.Second), fail)), context.DeadlineExceeded)
+		require.NoError(t, previous.Unlock(t.Context()))
+		wantStart(t, true)(every(time.Hour, n.manager()).Do(t.Context(), work(0)))
 	})
 }
 
@@ -217,20 +215,20 @@ func TestOnce_CrashWithNode(t *testing.T) {
 		ttl := redlock.WithTTL(time.Minute)
 		n.nodes[0].Kill()
 		p := n.start(redlock.Config{})
-		must(t, errOf(p.m.TryLock(t.Context(), "job", ttl)))
+		require.NoError(t, errOf(p.m.TryLock(t.Context(), "job", ttl)))
 		p.host.Crash()
 		n.nodes[0].Start()
 		n.nodes[1].Kill()
 		ran, err := every(time.Hour, n.manager()).Do(t.Context(), work(0), ttl)
-		must(t, err)
-		want(t, "ran", ran, true)
+		require.NoError(t, err)
+		require.Equal(t, "ran", ran, true)
 	})
 }
 
 // The mark of a longer period does not block a shorter one, and only one caller replaces it.
 func TestOnce_ShorterPeriod(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
-		wantRun(t, every(24*time.Hour, n.manager()), true)
+		wantStart(t, true)(every(24*time.Hour, n.manager()).Do(t.Context(), work(0)))
 		managers := []*redlock.Manager{n.manager(), n.manager(), n.manager()}
 		for range 3 {
 			sleep(time.Minute)
@@ -245,7 +243,7 @@ func TestOnce_ShorterPeriod(t *testing.T) {
 				})
 			}
 			calls.Wait()
-			want(t, "runs", runs.Load(), 1)
+			require.Equal(t, "runs", runs.Load(), 1)
 		}
 	})
 }
@@ -256,10 +254,20 @@ func TestOnce_Wait(t *testing.T) {
 		once := every(time.Minute, n.manager())
 		previous := n.hold("job")
 		start := time.Now()
-		wantErr(t, errOf(once.Run(t.Context(), fail, redlock.WithWait(5*time.Second))), recipes.ErrBlocked)
-		wantBetween(t, "wait", time.Since(start), 5*time.Second, 6*time.Second)
+		require.ErrorIs(t, errOf(once.Run(t.Context(), fail, redlock.WithWait(5*time.Second))), recipes.ErrBlocked)
+		require.Between(t, "wait", time.Since(start), 5*time.Second, 6*time.Second)
 		sleep(time.Minute)
 		time.AfterFunc(50*time.Second, func() { previous.Unlock(t.Context()) })
 		wantStart(t, true)(once.Do(t.Context(), work(0), redlock.WithWait(time.Hour)))
+	})
+}
+
+// Do and Run call their function as Manager.Do does.
+func TestOnce_Callback(t *testing.T) {
+	t.Run("Do", func(t *testing.T) { testCallback(t, inPeriod) })
+	t.Run("Run", func(t *testing.T) {
+		testCallback(t, func(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+			return errOf(every(time.Hour, m).Run(ctx, fn, opts...))
+		})
 	})
 }

@@ -2,10 +2,12 @@ package recipes_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -51,10 +53,10 @@ func TestRecipes_Settings(t *testing.T) {
 	}, func(t *testing.T, n *network, cfg redlock.Config) {
 		m := n.admitted(cfg)
 		for _, run := range []recipe{asLeader, inGroup, withPermit, inPeriod} {
-			want(t, "error", run(t.Context(), m, func(ctx context.Context, lock *redlock.Lock) error {
+			require.Equal(t, "error", run(t.Context(), m, func(ctx context.Context, lock *redlock.Lock) error {
 				sleep(4 * time.Second)
-				wantErr(t, ctx.Err(), nil)
-				want(t, "fenced", lock.Fence() > 0, true)
+				require.NoError(t, ctx.Err())
+				require.Equal(t, "fenced", lock.Fence() > 0, true)
 				return errJob
 			}, redlock.WithFence()), errJob)
 		}
@@ -68,16 +70,23 @@ func TestRecipes_NoStarvation(t *testing.T) {
 		near := n.manager()
 		far := n.start(redlock.Config{})
 		n.each(func(node *fakeredis.Node) { far.host.Path(node).SetDelay(5*roundTrip, 5*roundTrip) })
-		done := background(func() (err error) {
-			for err == nil {
-				err = run(t.Context(), near, work(100*time.Millisecond))
+		var loops atomic.Int32
+		done := background(func() error {
+			for run(t.Context(), near, work(100*time.Millisecond)) == nil {
+				loops.Add(1)
 			}
 			return t.Context().Err()
 		})
-		t.Cleanup(func() { wantErr(t, <-done, context.Canceled) })
+		t.Cleanup(func() { require.ErrorIs(t, require.Receive(t, "the background call", done), context.Canceled) })
 		for _, waiter := range []*redlock.Manager{far.m, near, far.m} {
 			sleep(250 * time.Millisecond)
-			wantErr(t, run(timeout(t, 2*time.Second), waiter, work(0)), nil)
+			served := false
+			require.NoError(t, run(timeout(t, 2*time.Second), waiter, func(context.Context, *redlock.Lock) error {
+				served = true
+				return nil
+			}))
+			require.Equal(t, "waiter served", served, true)
 		}
+		require.Equal(t, "the looping caller ran", loops.Load() > 0, true)
 	})
 }

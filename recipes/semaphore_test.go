@@ -10,36 +10,41 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func semaphore(t *testing.T, m *redlock.Manager, permits int) *recipes.Semaphore {
+	t.Helper()
 	s, err := recipes.NewSemaphore(m, "s", permits)
-	must(t, err)
+	require.NoError(t, err)
 	return s
 }
 
 // Concurrent callers get all n permits, which are renewed, and no more.
 func TestSemaphore_Limit(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
-		var callers sync.WaitGroup
+		var callers errgroup.Group
 		for range 4 {
 			s := semaphore(t, n.manager(), 4)
-			callers.Go(func() { wantErr(t, errOf(s.TryAcquire(t.Context())), nil) })
+			callers.Go(func() error { return errOf(s.TryAcquire(t.Context())) })
 		}
-		callers.Wait()
+		require.NoError(t, callers.Wait())
 		sleep(11 * time.Second)
 		n.wantKeys("s:0 s:1 s:2 s:3")
 		s := semaphore(t, n.manager(), 4)
 		n.nodes[0].Kill()
-		wantErr(t, errOf(s.TryAcquire(t.Context())), redlock.ErrTaken)
-		wantErr(t, errOf(s.Acquire(t.Context(), redlock.WithWait(time.Second))), redlock.ErrTaken)
-		wantErr(t, errOf(s.Acquire(timeout(t, time.Second))), context.DeadlineExceeded)
+		require.ErrorIs(t, errOf(s.TryAcquire(t.Context())), redlock.ErrTaken)
+		require.ErrorIs(t, errOf(s.Acquire(t.Context(), redlock.WithWait(time.Second))), redlock.ErrTaken)
+		require.ErrorIs(t, errOf(s.Acquire(timeout(t, time.Second))), context.DeadlineExceeded)
 		n.each((*fakeredis.Node).Kill)
-		wantErr(t, errOf(s.TryAcquire(t.Context())), redlock.ErrNoQuorum)
-		wantErr(t, errOf(s.Acquire(t.Context())), redlock.ErrNoQuorum)
+		require.ErrorIs(t, errOf(s.TryAcquire(t.Context())), redlock.ErrNoQuorum)
+		require.ErrorIs(t, errOf(s.Acquire(t.Context())), redlock.ErrNoQuorum)
 	})
 }
 
@@ -50,8 +55,8 @@ func TestSemaphore_Wakes(t *testing.T) {
 		for _, permit := range []*redlock.Lock{n.hold("s:0"), n.hold("s:1"), n.hold("s:2")} {
 			time.AfterFunc(time.Second, func() { permit.Unlock(t.Context()) })
 			got, err := s.Acquire(timeout(t, time.Second+4*roundTrip))
-			must(t, err)
-			want(t, "permit", got.Resource(), permit.Resource())
+			require.NoError(t, err)
+			require.Equal(t, "permit", got.Resource(), permit.Resource())
 		}
 	})
 }
@@ -60,10 +65,10 @@ func TestSemaphore_Wakes(t *testing.T) {
 func TestSemaphore_KeepsOne(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		all, err := recipes.LockAll(t.Context(), n.manager(), []string{"s:0", "s:1", "s:2"})
-		must(t, err)
+		require.NoError(t, err)
 		time.AfterFunc(time.Second, func() { all.Unlock(t.Context()) })
 		permit, err := semaphore(t, n.manager(), 3).Acquire(t.Context())
-		must(t, err)
+		require.NoError(t, err)
 		n.wantKeys(permit.Resource())
 	})
 }
@@ -82,8 +87,8 @@ func TestSemaphore_PartialOutage(t *testing.T) {
 			})
 		})
 		ctx := timeout(t, time.Minute)
-		wantErr(t, errOf(semaphore(t, n.manager(), 2).Acquire(ctx)), redlock.ErrNoQuorum)
-		must(t, ctx.Err())
+		require.ErrorIs(t, errOf(semaphore(t, n.manager(), 2).Acquire(ctx)), redlock.ErrNoQuorum)
+		require.NoError(t, ctx.Err())
 	})
 }
 
@@ -99,8 +104,8 @@ func TestSemaphore_Nested(t *testing.T) {
 			depth++
 			return s.Do(ctx, nest)
 		}
-		wantErr(t, s.Do(timeout(t, time.Minute), nest), redlock.ErrAlreadyHeld)
-		want(t, "depth", depth, 2)
+		require.ErrorIs(t, s.Do(timeout(t, time.Minute), nest), redlock.ErrAlreadyHeld)
+		require.Equal(t, "depth", depth, 2)
 		n.wantKeys("")
 	})
 }
@@ -109,12 +114,12 @@ func TestSemaphore_Nested(t *testing.T) {
 func TestSemaphore_Invalid(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		m := n.manager()
-		wantInvalid(t, errOf(recipes.NewSemaphore(m, "", 1)), "name")
-		wantInvalid(t, errOf(recipes.NewSemaphore(m, "s", 0)), "n")
-		wantInvalid(t, errOf(recipes.NewSemaphore(m, "s", 1025)), "n")
+		requirelock.ConfigError(t, errOf(recipes.NewSemaphore(m, "", 1)), "name")
+		requirelock.ConfigError(t, errOf(recipes.NewSemaphore(m, "s", 0)), "n")
+		requirelock.ConfigError(t, errOf(recipes.NewSemaphore(m, "s", 1025)), "n")
 		s := semaphore(t, m, 1024)
-		wantInvalid(t, s.Do(t.Context(), nil), "fn")
-		wantInvalid(t, s.Do(t.Context(), fail, redlock.WithNoExpiry()), "auto_renew")
+		requirelock.ConfigError(t, s.Do(t.Context(), nil), "fn")
+		requirelock.ConfigError(t, s.Do(t.Context(), fail, redlock.WithNoExpiry()), "auto_renew")
 	})
 }
 
@@ -137,7 +142,7 @@ func (l load) run(t *testing.T, n *network) (share, requests float64) {
 		for range l.workers {
 			workers.Go(func() {
 				for ctx.Err() == nil {
-					_ = s.Do(ctx, func(ctx context.Context, lock *redlock.Lock) error {
+					err := s.Do(ctx, func(ctx context.Context, lock *redlock.Lock) error {
 						if running.Add(1) > int64(l.permits) {
 							t.Error("more holders than permits")
 						}
@@ -145,6 +150,10 @@ func (l load) run(t *testing.T, n *network) (share, requests float64) {
 						jobs.Add(1)
 						return work(l.job)(ctx, lock)
 					})
+					if err != nil && ctx.Err() == nil {
+						t.Errorf("Do = %v, want nil", err)
+						return
+					}
 				}
 			})
 		}
@@ -165,8 +174,10 @@ func TestSemaphore_Saturated(t *testing.T) {
 		"100 in one process":   {100, 1, 200, 100 * time.Millisecond},
 		"100 in ten processes": {100, 10, 20, 100 * time.Millisecond},
 	}, func(t *testing.T, n *network, l load) {
-		if share, requests := l.run(t, n); share < 0.85 || requests > 7 {
-			t.Errorf("did %.2f of the possible work, with %.1f requests for each job", share, requests)
+		share, requests := l.run(t, n)
+		if share < 0.85 || requests > 7 {
+			t.Errorf("did %.2f of the possible work with %.1f requests per job, want at least 0.85 with at most 7",
+				share, requests)
 		}
 	})
 }
@@ -181,26 +192,24 @@ func TestSemaphore_ManyPermits(t *testing.T) {
 			}
 		}
 		m := n.manager()
-		must(t, m.Ping(t.Context()))
+		require.NoError(t, m.Ping(t.Context()))
 		s := semaphore(t, m, permits)
 		requests := func() int { return len(n.nodes[0].Commands()) }
 		occupy(0, permits/2)
 		before := requests()
 		for range 10 {
-			must(t, s.Do(t.Context(), work(0)))
+			require.NoError(t, s.Do(t.Context(), work(0)))
 		}
-		if sent := requests() - before; sent > 50 {
-			t.Errorf("ten acquisitions and releases took %d requests", sent)
-		}
+		require.Between(t, "requests for ten acquires and releases", requests()-before, 20, 50)
 		occupy(permits/2, permits)
 		before, goroutines := requests(), runtime.NumGoroutine()
 		done := background(func() error { return s.Do(t.Context(), work(0)) })
 		sleep(time.Second)
 		if sent, started := requests()-before, runtime.NumGoroutine()-goroutines; sent > 25 || started > 50 {
-			t.Errorf("a second of waiting took %d requests and %d goroutines", sent, started)
+			t.Errorf("a second of waiting took %d requests and %d goroutines, want at most 25 and 50", sent, started)
 		}
 		n.each(func(node *fakeredis.Node) { node.Do("DEL", "s:777") })
-		must(t, <-done)
+		require.NoError(t, require.Receive(t, "the background call", done))
 	})
 }
 
@@ -212,7 +221,26 @@ func TestSemaphore_ExpiredPermits(t *testing.T) {
 			n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "crashed", 100*time.Millisecond) })
 		}
 		if share, _ := (load{20, 4, 10, 250 * time.Millisecond}).run(t, n); share < 0.85 {
-			t.Errorf("did %.2f of the possible work", share)
+			t.Errorf("did %.2f of the possible work, want at least 0.85", share)
 		}
+	})
+}
+
+// Do calls its function as Manager.Do does.
+func TestSemaphore_Callback(t *testing.T) { testCallback(t, withPermit) }
+
+// TryAcquire honors its context and its options, but never waits.
+func TestSemaphore_TryAcquire(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		s := semaphore(t, n.manager(), 1)
+		require.ErrorIs(t, errOf(s.TryAcquire(timeout(t, 0))), context.DeadlineExceeded)
+		permit, err := s.TryAcquire(t.Context(), redlock.WithTTL(time.Minute))
+		require.NoError(t, err)
+		requirelock.Held(t, permit)
+		require.Equal(t, "TTL", permit.TTL(), time.Minute)
+
+		start := time.Now()
+		require.ErrorIs(t, errOf(s.TryAcquire(t.Context(), redlock.WithWait(time.Minute))), redlock.ErrTaken)
+		require.Between(t, "duration of TryAcquire", time.Since(start), 0, 5*roundTrip)
 	})
 }

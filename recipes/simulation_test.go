@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -27,9 +28,10 @@ type simulation struct {
 	*network
 	end time.Time // of the faults
 
-	mu     sync.Mutex // guards the fields below
-	rng    *rand.Rand
-	inside map[string]int
+	mu      sync.Mutex // guards the fields below
+	rng     *rand.Rand
+	inside  map[string]int
+	entered map[string]bool
 }
 
 // Under partitions, delays, restarts and a crash, no critical section exceeds its capacity. Afterwards
@@ -41,7 +43,8 @@ func TestSimulation(t *testing.T) {
 	}
 	simulateEach(t, cases, func(t *testing.T, n *network, seed uint64) {
 		s := &simulation{
-			network: n, end: time.Now().Add(faultPhase), rng: rand.New(rand.NewPCG(seed, 0)), inside: make(map[string]int),
+			network: n, end: time.Now().Add(faultPhase), rng: rand.New(rand.NewPCG(seed, 0)),
+			inside: make(map[string]int), entered: make(map[string]bool),
 		}
 		faults := rand.New(rand.NewPCG(seed, 1))
 		var processes []process
@@ -59,8 +62,11 @@ func TestSimulation(t *testing.T) {
 			sleep(upTo(faults, 3*time.Second))
 		}
 		workers.Wait()
+		for _, section := range []string{"leader", "s", "job", "r0", "r1", "r2", "r3"} {
+			require.Equal(t, "entered "+section, s.entered[section], true)
+		}
 		for _, p := range processes {
-			want(t, "held locks", len(p.m.Held()), 0)
+			require.Equal(t, "held locks", len(p.m.Held()), 0)
 		}
 		n.each(func(node *fakeredis.Node) { node.Do("DEL", "job:period") }) // left to expire by design
 		n.wantKeys("")
@@ -139,7 +145,10 @@ func (s *simulation) section(p process, capacity int, names ...string) job {
 		defer s.mu.Unlock()
 		for _, name := range names {
 			s.inside[name] += delta
-			wantBetween(s.t, "holders of "+name, s.inside[name], 0, capacity)
+			s.entered[name] = true
+			if s.inside[name] > capacity {
+				s.t.Errorf("%s has %d holders, want at most %d", name, s.inside[name], capacity)
+			}
 		}
 	}
 	s.mu.Lock()

@@ -1,0 +1,56 @@
+package recipes_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// The loss of any lock cancels the function, leaves the others held, and does not look like a shutdown.
+func TestDoAll_Lost(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		for lost, others := range map[string]string{"a": "b c", "b": "a c", "c": "a b"} {
+			err := recipes.DoAll(timeout(t, time.Minute), n.manager(), abc, func(ctx context.Context, g *recipes.Group) error {
+				require.NoError(t, n.manager().ForceUnlock(ctx, lost))
+				<-ctx.Done()
+				require.ErrorIs(t, g.Err(), redlock.ErrLost)
+				n.wantKeys(others)
+				return errors.Join(errJob, ctx.Err())
+			})
+			require.ErrorIs(t, err, redlock.ErrLost, errJob)
+			require.NotErrorIs(t, err, context.Canceled)
+			n.wantKeys("")
+		}
+	})
+}
+
+// A panic releases the locks.
+func TestDoAll_Panic(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		defer func() {
+			require.Equal(t, "panic", recover(), any(errJob))
+			n.wantKeys("")
+		}()
+		recipes.DoAll(t.Context(), n.manager(), abc, func(context.Context, *recipes.Group) error { panic(errJob) })
+	})
+}
+
+// A failed release is reported together with the function's error.
+func TestDoAll_ReleaseFails(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		err := recipes.DoAll(t.Context(), n.manager(), abc, func(context.Context, *recipes.Group) error {
+			n.each((*fakeredis.Node).Kill)
+			return errJob
+		})
+		require.ErrorIs(t, err, errJob, redlock.ErrReleaseFailed, redlock.ErrNoQuorum)
+	})
+}
+
+// DoAll calls its function as Manager.Do does.
+func TestDoAll_Callback(t *testing.T) { testCallback(t, inGroup) }
