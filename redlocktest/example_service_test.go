@@ -18,12 +18,13 @@ func serve(ctx context.Context, m *redlock.Manager) error {
 	})
 }
 
-func TestTheServiceStopsWhenItsLockIsLost(t *testing.T) {
+// The service stops when it loses its lock.
+func TestService_LockLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // in fake time: a minute takes milliseconds
 		q := redlocktest.New(t, 5)
 		time.AfterFunc(time.Minute, func() { q.Advance(time.Minute) }) // expire the keys on the nodes
 		if err := serve(t.Context(), q.Manager); !errors.Is(err, redlock.ErrLost) {
-			t.Errorf("got %v, want ErrLost", err)
+			t.Errorf("serve = %v, want ErrLost", err)
 		}
 	})
 }

@@ -29,11 +29,12 @@ func Example() {
 
 	err := q.Manager.Do(ctx, "import", func(ctx context.Context, lock *redlock.Lock) error {
 		fmt.Println("importing")
-		q.Advance(lock.TTL()) // the keys expire
-		<-ctx.Done()          // the next renewal detects the loss
+		q.Advance(lock.TTL())   // the keys expire
+		_ = lock.Extend(ctx, 0) // detects the loss, as the next renewal would
+		<-ctx.Done()
 		fmt.Println("stopped:", context.Cause(ctx))
 		return ctx.Err()
-	}, redlock.WithTTL(3*time.Second))
+	}, redlock.WithTTL(time.Minute))
 	fmt.Println("lock lost:", errors.Is(err, redlock.ErrLost))
 	// Output:
 	// importing
@@ -96,11 +97,6 @@ func ExampleQuorum_StopNode() {
 func ExampleQuorum_StartNode() {
 	q := start(1)
 	defer q.Close()
-	other, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer other.Close(ctx)
 
 	first, err := q.Manager.TryLock(ctx, "report")
 	if err != nil {
@@ -108,6 +104,12 @@ func ExampleQuorum_StartNode() {
 	}
 	q.StopNode(0)
 	q.StartNode(0) // the node restarts without its data
+
+	other, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer other.Close(ctx)
 	second, err := other.TryLock(ctx, "report")
 	if err != nil {
 		log.Fatal(err)
@@ -139,15 +141,14 @@ func ExampleQuorum_ResumeNode() {
 		log.Fatal(err)
 	}
 	q.PauseNode(0)
-	waiting, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	fmt.Println("paused:", errors.Is(lock.Extend(waiting, time.Hour), redlock.ErrNoQuorum))
-	q.ResumeNode(0)
-	state, err := q.Manager.Inspect(ctx, "report")
-	fmt.Println("extended after resuming:", state.Remaining > time.Minute, err)
+	time.AfterFunc(10*time.Millisecond, func() {
+		fmt.Println("resuming")
+		q.ResumeNode(0)
+	})
+	fmt.Println("extended:", lock.Extend(ctx, 0)) // blocks until the node replies
 	// Output:
-	// paused: true
-	// extended after resuming: true <nil>
+	// resuming
+	// extended: <nil>
 }
 
 func ExampleQuorum_Advance() {

@@ -3,32 +3,29 @@ package redlocktest_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// The examples show what a quorum does. Here is what they cannot.
-
-// A goroutine that is left over ends a bubble with a panic.
-func TestNoGoroutineOutlivesTheTestWhateverItsNodesAreDoing(t *testing.T) {
+// No goroutine outlives the test, whatever the state of the nodes. A leaked one would make the bubble
+// panic.
+func TestQuorum_NoLeak(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		waiter := make(chan error, 1)
 		t.Cleanup(func() { // after that of New
-			if err := <-waiter; !errors.Is(err, redlock.ErrClosed) {
-				t.Errorf("who waits for a lock: got %v, want ErrClosed", err)
-			}
+			require.ErrorIs(t, require.Receive(t, "the waiter", waiter), redlock.ErrClosed)
 		})
 		q := redlocktest.New(t, 5)
-		_, renewed := q.Manager.TryLock(t.Context(), "renewed", redlock.WithAutoRenew())
-		_, held := q.Manager.TryLock(t.Context(), "report", redlock.WithTTL(time.Hour))
-		if err := errors.Join(renewed, held); err != nil {
-			t.Fatal(err)
-		}
+		acquire(t, q.Manager, "renewed", redlock.WithAutoRenew())
+		acquire(t, q.Manager, "report", redlock.WithTTL(time.Hour))
 		go func() {
 			_, err := q.Manager.Lock(context.Background(), "report")
 			waiter <- err
@@ -40,36 +37,36 @@ func TestNoGoroutineOutlivesTheTestWhateverItsNodesAreDoing(t *testing.T) {
 		q.StartNode(2)
 		passTime(time.Minute)
 		q.PauseNode(3)
-		passTime(time.Second) // what was sent since is not answered
+		passTime(time.Second) // leaves requests without a reply
 	})
 }
 
-func TestStoppingPausingAndStartingDoNotDependOnTheirOrder(t *testing.T) {
+// StopNode, StartNode, PauseNode and ResumeNode have no effect on a node in a state to which they do not
+// apply.
+func TestQuorum_FaultOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		q := redlocktest.New(t, 1)
-		take := func() error {
+		tryLock := func() error {
 			_, err := q.Manager.TryLock(t.Context(), "report", redlock.WithTTL(time.Hour))
 			return err
 		}
-		if err := take(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, tryLock())
 		for _, tc := range []struct {
 			what string
 			do   []func(int)
-			want error // of who wants the lock that was held before
+			want error // of TryLock for the lock that was held before
 		}{
 			{"starting a paused node does nothing", []func(int){q.PauseNode, q.StartNode, q.ResumeNode}, redlock.ErrTaken},
 			{"a stopped node comes back empty", []func(int){q.PauseNode, q.StopNode, q.PauseNode, q.StartNode}, nil},
-			{"resuming or starting what runs does nothing", []func(int){q.ResumeNode, q.StartNode}, redlock.ErrTaken},
+			{"resuming or starting a running node does nothing", []func(int){q.ResumeNode, q.StartNode}, redlock.ErrTaken},
 		} {
 			for _, do := range tc.do {
 				do(0)
 			}
-			passTime(time.Second) // it votes again
-			if err := take(); !errors.Is(err, tc.want) {
-				t.Errorf("%s: got %v, want %v", tc.what, err, tc.want)
+			passTime(time.Second) // the manager reconnects
+			if err := tryLock(); !errors.Is(err, tc.want) {
+				t.Errorf("%s: TryLock = %v, want %v", tc.what, err, tc.want)
 			}
 		}
 	})
@@ -77,6 +74,99 @@ func TestStoppingPausingAndStartingDoNotDependOnTheirOrder(t *testing.T) {
 
 // passTime moves the bubble's clock.
 func passTime(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // in bubbles alone: it costs no time
+	time.Sleep(d) //nolint:forbidigo // fake time
 	synctest.Wait()
+}
+
+// StopNode stops the given node at once, and StartNode restarts it without its keys.
+func TestQuorum_StopNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		acquire(t, q.Manager, "report", redlock.WithTTL(time.Hour))
+		q.StopNode(1)
+		wantNodes(t, q, "locked unavailable locked")
+		q.StartNode(1)
+		passTime(time.Second) // the manager reconnects
+		wantNodes(t, q, "locked free locked")
+	})
+}
+
+// A paused node does not reply. When it resumes, it executes the commands that it has received,
+// even if their callers have timed out.
+func TestQuorum_PauseNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 2)
+		lock := acquire(t, q.Manager, "report", redlock.WithTTL(time.Minute))
+		q.PauseNode(1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.ErrorIs(t, lock.Extend(ctx, time.Hour), redlock.ErrNoQuorum, context.DeadlineExceeded)
+		q.ResumeNode(1)
+		state, err := q.Manager.Inspect(t.Context(), "report")
+		require.NoError(t, err)
+		require.Between(t, "Remaining on the resumed node", state.Nodes[1].Remaining, 59*time.Minute, time.Hour)
+
+		q.PauseNode(1)
+		wantNodes(t, q, "locked unavailable")
+	})
+}
+
+// Advance moves the clocks of the nodes by the given time, and not the holder's.
+func TestQuorum_Advance(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		lock := acquire(t, q.Manager, "report", redlock.WithTTL(time.Minute))
+		q.Advance(59 * time.Second)
+		wantNodes(t, q, "locked locked locked")
+		q.Advance(2 * time.Second)
+		wantNodes(t, q, "free free free")
+		require.Equal(t, "Valid", lock.Valid(), true)
+	})
+}
+
+// Close ends the manager's locks and shuts the nodes down.
+func TestQuorum_Close(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		other, err := redlock.New(redlock.Config{Nodes: q.Nodes()})
+		require.NoError(t, err)
+		defer other.Close(t.Context())
+		lock := acquire(t, q.Manager, "report")
+		requirelock.Taken(t, other, "report")
+
+		q.Close()
+		requirelock.Ended(t, lock, redlock.ErrReleased)
+		require.ErrorIs(t, other.Ping(t.Context()), redlock.ErrNoQuorum)
+	})
+}
+
+// acquire returns a lock once its request has reached all nodes.
+func acquire(t *testing.T, m *redlock.Manager, resource string, opts ...redlock.LockOption) *redlock.Lock {
+	t.Helper()
+	lock, err := m.TryLock(t.Context(), resource, opts...)
+	require.NoError(t, err)
+	synctest.Wait()
+	return lock
+}
+
+// wantNodes requires the space-separated states of the resource "report" on the nodes.
+func wantNodes(t *testing.T, q *redlocktest.Quorum, want string) {
+	t.Helper()
+	state, _ := q.Manager.Inspect(t.Context(), "report") // without a quorum, it still lists the nodes
+	var got []string
+	for _, node := range state.Nodes {
+		switch {
+		case node.Err != nil:
+			got = append(got, "unavailable")
+		case node.Remaining > 0:
+			got = append(got, "locked")
+		default:
+			got = append(got, "free")
+		}
+	}
+	require.Equal(t, "nodes", strings.Join(got, " "), want)
 }
