@@ -12,23 +12,23 @@ import (
 
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-func TestTheDashboardAndThePackageCommentNameEveryMetricAndNoOther(t *testing.T) {
+// The dashboard and the package comment name every metric that is emitted, and no other.
+func TestDashboard_Metrics(t *testing.T) {
 	t.Parallel()
-	g := newGauge(t)
-	everything(g.hooks)
+	tel := newTelemetry(t)
+	callAllHooks(tel.hooks)
 	file, err := os.ReadFile("dashboard.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	shown := regexp.MustCompile(`\bredlock_\w+`).FindAllString(string(file), -1)
 	var emitted, series []string
 	labels := []string{"job", "instance", "le", "error_type", "redlock_outcome", "redlock_node_name", "redlock_node_state"}
-	for _, m := range g.collect() {
+	for _, m := range tel.collect() {
 		emitted = append(emitted, m.Name)
-		names := prometheus(m)
+		names := prometheusSeries(m)
 		if !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(shown, name) }) {
 			t.Errorf("%s is not shown", m.Name)
 		}
@@ -51,8 +51,8 @@ func TestTheDashboardAndThePackageCommentNameEveryMetricAndNoOther(t *testing.T)
 	}
 }
 
-// everything calls each hook.
-func everything(hooks redlock.Hooks) {
+// callAllHooks causes every metric to be emitted.
+func callAllHooks(hooks redlock.Hooks) {
 	e := redlock.LockEvent{Context: context.Background(), Duration: time.Second, Err: redlock.ErrLost}
 	for _, hook := range []func(redlock.LockEvent){
 		hooks.Acquired, hooks.Waited, hooks.Extended, hooks.Renewed, hooks.Released,
@@ -62,9 +62,9 @@ func everything(hooks redlock.Hooks) {
 	hooks.NodeDown(redlock.NodeEvent{Node: "a", Err: errors.New("gone")})
 }
 
-// prometheus are the names of a metric's series there:
+// prometheusSeries returns the names of a metric's series in Prometheus:
 // https://opentelemetry.io/docs/specs/otel/compatibility/prometheus_and_openmetrics/
-func prometheus(m metricdata.Metrics) []string {
+func prometheusSeries(m metricdata.Metrics) []string {
 	name := strings.ReplaceAll(m.Name, ".", "_")
 	sum, isSum := m.Data.(metricdata.Sum[int64])
 	switch {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"time"
 
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
@@ -33,7 +34,7 @@ func ExampleHooks() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes()}, redlock.WithHooks(hooks))
+	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}, redlock.WithHooks(hooks))
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -2,13 +2,16 @@ package otelredlock_test
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/extra/redisotel/v9"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
@@ -21,28 +24,24 @@ func TestRedisotel_Default(t *testing.T) {
 	defer client.Close()
 	recorder := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
-	if err := redisotel.InstrumentTracing(client, redisotel.WithTracerProvider(provider)); err != nil {
-		t.Fatal(err)
-	}
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, redisotel.InstrumentTracing(client, redisotel.WithTracerProvider(provider)))
+	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}, NodeTimeout: 5 * time.Second})
+	require.NoError(t, err)
 	defer m.Close(context.Background())
 
 	ctx, request := provider.Tracer("test").Start(t.Context(), "request")
 	defer request.End()
 	lock, err := m.TryLock(ctx, "orders")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, span := range recorder.Ended() {
-		for _, a := range span.Attributes() {
-			showsToken := strings.Contains(a.Value.AsString(), lock.Token())
-			if showsToken && strings.HasPrefix(span.Name(), "redis.pipeline") && !span.Parent().IsValid() {
-				return
+	require.NoError(t, err)
+	require.Eventually(t, func() error {
+		for _, span := range recorder.Ended() {
+			for _, a := range span.Attributes() {
+				showsToken := strings.Contains(a.Value.AsString(), lock.Token())
+				if showsToken && strings.HasPrefix(span.Name(), "redis.pipeline") && !span.Parent().IsValid() {
+					return nil
+				}
 			}
 		}
-	}
-	t.Error("no pipeline span without a parent shows the token")
+		return errors.New("no pipeline span without a parent shows the token")
+	})
 }

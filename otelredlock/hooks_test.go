@@ -1,0 +1,275 @@
+package otelredlock_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/metric"
+	"go.opentelemetry.io/otel/metric/noop"
+	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/otelredlock"
+	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/redlocktest"
+)
+
+// The metrics and spans of a manager record the outcome of every call and every lock.
+func TestHooks_Outcomes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		tel := newTelemetry(t)
+		ctx, parent := tel.tracer.Tracer("test").Start(t.Context(), "caller")
+		q := redlocktest.New(t, 1)
+		m, err := redlock.New(redlock.Config{Nodes: q.Nodes()}, redlock.WithHooks(tel.hooks))
+		require.NoError(t, err)
+		defer m.Close(ctx)
+		lock := func(resource string, opts ...redlock.LockOption) *redlock.Lock {
+			lock, err := m.TryLock(ctx, resource, opts...)
+			require.NoError(t, err)
+			return lock
+		}
+
+		expired := lock("expired")
+		passTime(time.Minute)
+		require.ErrorIs(t, expired.Unlock(ctx), redlock.ErrExpired)
+		for resource, call := range map[string]func(*redlock.Lock) error{
+			"lost in Extend": func(l *redlock.Lock) error { return l.Extend(ctx, 0) },
+			"lost in Unlock": func(l *redlock.Lock) error { return l.Unlock(ctx) },
+		} {
+			dropped := lock(resource)
+			require.NoError(t, q.Manager.ForceUnlock(ctx, resource))
+			require.ErrorIs(t, call(dropped), redlock.ErrLost)
+		}
+		taken := lock("taken")
+		_, err = m.TryLock(ctx, "taken")
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		time.AfterFunc(time.Second, func() { _ = taken.Unlock(ctx) })
+		require.NoError(t, m.Do(ctx, "taken", func(context.Context, *redlock.Lock) error { return nil }))
+		require.ErrorIs(t, taken.Unlock(ctx), redlock.ErrReleased)
+		renewed := lock("renewed", redlock.WithTTL(3*time.Second), redlock.WithAutoRenew())
+		passTime(time.Minute)
+		if renewals := tel.metrics()["redlock.renewal.duration"][ended("ok")]; renewals < 20 {
+			t.Errorf("renewals in a minute = %d, want at least 20", renewals)
+		}
+		q.StopNode(0)
+		require.ErrorIs(t, renewed.Unlock(ctx), redlock.ErrNoQuorum)
+		passTime(time.Minute)
+		q.StartNode(0)
+		passTime(time.Minute)
+		lock("closed")
+		require.Equal(t, "redlock.lock.held", tel.metrics()["redlock.lock.held"][""], 1)
+		require.NoError(t, m.Close(ctx))
+
+		got := tel.metrics()
+		delete(got, "redlock.renewal.duration")
+		up, down := "redlock.node.name=node0.test:6379,redlock.node.state=up",
+			"redlock.node.name=node0.test:6379,redlock.node.state=down"
+		for name, want := range map[string]counts{
+			"redlock.acquire.duration": {ended("ok"): 7, ended("taken"): 1},
+			"redlock.wait.duration":    {ended("ok"): 1},
+			"redlock.extend.duration":  {failed("lost"): 1},
+			"redlock.release.duration": {ended("ok"): 2, failed("lost"): 1, failed("no_quorum"): 1},
+			"redlock.hold.duration":    {ended("ok"): 4, failed("lost"): 2, failed("expired"): 1},
+			"redlock.lock.losses":      {failed("lost"): 2, failed("expired"): 1},
+			"redlock.lock.held":        {"": 0},
+			"redlock.node.status":      {up: 1, down: 0},
+			"redlock.node.transitions": {up: 2, down: 1},
+		} {
+			if !maps.Equal(got[name], want) {
+				t.Errorf("%s: got %v, want %v", name, got[name], want)
+			}
+			delete(got, name)
+		}
+		if len(got) > 0 {
+			t.Errorf("got the unexpected metrics %v", got)
+		}
+		tel.wantSpans(parent.SpanContext(), counts{
+			"redlock acquire Unset ok": 7, "redlock acquire Unset taken": 1, "redlock extend Error lost": 1,
+			"redlock release Unset ok": 2, "redlock release Error lost": 1, "redlock release Error no_quorum": 1,
+		})
+	})
+}
+
+// ended returns the attributes of an outcome, and failed those of one that is an error.
+func ended(outcome string) string  { return "redlock.outcome=" + outcome }
+func failed(outcome string) string { return "error.type=" + outcome + "," + ended(outcome) }
+
+// Every error has an outcome that the package comment lists. Expected outcomes, such as ErrTaken, do not
+// set the error status of a span.
+func TestHooks_ErrorTypes(t *testing.T) {
+	t.Parallel()
+	types := map[string]bool{"ok": true}
+	for _, c := range []struct {
+		err      error
+		want     string
+		expected bool
+	}{
+		{redlock.ErrTaken, "taken", true},
+		{redlock.ErrAlreadyHeld, "already_held", true},
+		{redlock.ErrReleased, "released", true},
+		{redlock.ErrNoQuorum, "no_quorum", false},
+		{redlock.ErrExpired, "expired", false},
+		{redlock.ErrLost, "lost", false},
+		{redlock.ErrNotHeld, "not_held", false},
+		{redlock.ErrClosed, "closed", false},
+		{&redlock.ConfigError{Field: "max_hold", Msg: "is too long"}, "config", false},
+		{context.DeadlineExceeded, "deadline_exceeded", false},
+		{context.Canceled, "canceled", false},
+		{errors.New("out of paper"), "_OTHER", false},
+		{errors.Join(context.DeadlineExceeded, redlock.ErrTaken), "taken", true},
+		{errors.Join(context.Canceled, &redlock.ConfigError{}, redlock.ErrNoQuorum), "no_quorum", false},
+	} {
+		types[c.want] = true
+		attributes := failed(c.want)
+		if c.expected {
+			attributes = ended(c.want)
+		}
+		tel := newTelemetry(t)
+		tel.hooks.Refused(redlock.LockEvent{Context: t.Context(), Err: c.err, Duration: time.Hour})
+		if got := tel.metrics()["redlock.acquire.duration"]; !maps.Equal(got, counts{attributes: 1}) {
+			t.Errorf("%v: redlock.acquire.duration = %v, want one with %s", c.err, got, attributes)
+		}
+		require.Equal(t, "spans", len(tel.spans.GetSpans()), 1)
+		span := tel.spans.GetSpans()[0]
+		if (span.Status.Code == codes.Error) == c.expected || !c.expected && span.Status.Description != c.err.Error() {
+			t.Errorf("%v: span status = %v, want an error: %v", c.err, span.Status, !c.expected)
+		}
+		if took := span.EndTime.Sub(span.StartTime); took != time.Hour {
+			t.Errorf("span duration = %v, want 1h", took)
+		}
+	}
+	for _, row := range comment(t, `(?m)^//\t((?:\w+, )*\w+) {2,}`) {
+		for name := range strings.SplitSeq(row, ", ") {
+			if !types[name] {
+				t.Errorf("the package comment names %s, which is not an outcome", name)
+			}
+			delete(types, name)
+		}
+	}
+	if len(types) > 0 {
+		t.Errorf("the package comment does not name %v", types)
+	}
+}
+
+// Hooks uses the global providers by default, even if they are set later.
+func TestHooks_GlobalProviders(t *testing.T) {
+	hooks, err := otelredlock.Hooks()
+	require.NoError(t, err)
+	tel := global()
+	tel.t = t
+	spans := len(tel.spans.GetSpans())
+	hooks.Acquired(redlock.LockEvent{Context: t.Context()})
+	require.Equal(t, "has metrics", len(tel.metrics()) > 0, true)
+	require.Equal(t, "spans", len(tel.spans.GetSpans()), spans+1)
+}
+
+// global sets the global providers once, because existing instruments only follow the first ones.
+var global = sync.OnceValue(func() *telemetry {
+	tel := providers()
+	otel.SetMeterProvider(tel.meter)
+	otel.SetTracerProvider(tel.tracer)
+	return tel
+})
+
+// A nil option or provider is a configuration error.
+func TestHooks_NilOption(t *testing.T) {
+	t.Parallel()
+	for _, opt := range []otelredlock.Option{
+		nil, otelredlock.WithMeterProvider(nil), otelredlock.WithTracerProvider(nil),
+	} {
+		_, err := otelredlock.Hooks(opt)
+		require.ErrorAs[*redlock.ConfigError](t, err)
+	}
+}
+
+// Each hook records the duration and the outcome of its event, and its span names the resource.
+func TestHooks_Durations(t *testing.T) {
+	t.Parallel()
+	tel := newTelemetry(t)
+	event := func(seconds time.Duration, err error) redlock.LockEvent {
+		return redlock.LockEvent{
+			Context: t.Context(), Resource: "report", Duration: seconds * time.Second, Held: time.Minute, Err: err,
+		}
+	}
+	tel.hooks.Acquired(event(1, nil))
+	tel.hooks.Waited(event(2, redlock.ErrTaken))
+	tel.hooks.Extended(event(3, nil))
+	tel.hooks.Renewed(event(4, redlock.ErrNoQuorum))
+	tel.hooks.Released(event(5, nil))
+
+	got := map[string]float64{}
+	for _, m := range tel.collect() {
+		histogram, _ := m.Data.(metricdata.Histogram[float64])
+		for _, point := range histogram.DataPoints {
+			outcome, _ := point.Attributes.Value("redlock.outcome")
+			got[m.Name+" "+outcome.AsString()] = point.Sum
+		}
+	}
+	want := map[string]float64{
+		"redlock.acquire.duration ok":        1,
+		"redlock.wait.duration taken":        2,
+		"redlock.extend.duration ok":         3,
+		"redlock.renewal.duration no_quorum": 4,
+		"redlock.release.duration ok":        5,
+		"redlock.hold.duration ok":           60,
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("seconds = %v, want %v", got, want)
+	}
+	require.Equal(t, "spans", len(tel.spans.GetSpans()), 3)
+	for _, span := range tel.spans.GetSpans() {
+		require.Equal(t, "resource of "+span.Name, span.Attributes[0].Value.AsString(), "report")
+	}
+}
+
+// The first acquire initializes the loss counters, so that Prometheus sees the first loss as an increase.
+func TestHooks_ZeroLosses(t *testing.T) {
+	t.Parallel()
+	tel := newTelemetry(t)
+	tel.hooks.Acquired(redlock.LockEvent{Context: t.Context()})
+	tel.wantMetric("redlock.lock.losses", counts{failed("expired"): 0, failed("lost"): 0})
+}
+
+// Each node has its own status, and a transition counts once even if several managers report it.
+func TestHooks_SharedNodes(t *testing.T) {
+	t.Parallel()
+	tel := newTelemetry(t)
+	for range 2 {
+		tel.hooks.NodeUp(redlock.NodeEvent{Node: "a"})
+		tel.hooks.NodeDown(redlock.NodeEvent{Node: "b"})
+	}
+	state := func(node, state string) string { return "redlock.node.name=" + node + ",redlock.node.state=" + state }
+	tel.wantMetric("redlock.node.transitions", counts{state("a", "up"): 1, state("b", "down"): 1})
+	tel.wantMetric("redlock.node.status", counts{
+		state("a", "up"): 1, state("a", "down"): 0, state("b", "up"): 0, state("b", "down"): 1,
+	})
+}
+
+var errInstrument = errors.New("cannot create the instrument")
+
+// A failingProvider has meters that cannot create a counter.
+type failingProvider struct{ noop.MeterProvider }
+
+func (failingProvider) Meter(string, ...metric.MeterOption) metric.Meter { return failingMeter{} }
+
+type failingMeter struct{ noop.Meter }
+
+func (failingMeter) Int64Counter(string, ...metric.Int64CounterOption) (metric.Int64Counter, error) {
+	return nil, errInstrument
+}
+
+// Hooks returns the error of the meter provider.
+func TestHooks_ProviderError(t *testing.T) {
+	t.Parallel()
+	_, err := otelredlock.Hooks(otelredlock.WithMeterProvider(failingProvider{}))
+	require.ErrorIs(t, err, errInstrument)
+}
