@@ -3,6 +3,7 @@ package gocronredlock_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/jonboulle/clockwork"
 
 	"github.com/redlock-go/redlock/gocronredlock"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
@@ -24,6 +26,7 @@ type fleet struct {
 	t          *testing.T
 	q          *redlocktest.Quorum
 	elected    bool
+	name       string             // of new Electors
 	released   bool               // new instances use the adapter of commit 1fa0f1c
 	jobOptions []gocron.JobOption // of new jobs
 	attempts   int                // Config.Attempts of new instances
@@ -38,7 +41,7 @@ type fleet struct {
 
 func newFleet(t *testing.T) *fleet {
 	return &fleet{
-		t: t, q: redlocktest.New(t, 3), epoch: time.Now(),
+		t: t, q: redlocktest.New(t, 3), name: "app", epoch: time.Now(),
 		starts: map[string][]time.Duration{}, running: map[string]bool{},
 	}
 }
@@ -67,13 +70,6 @@ func withBoth(t *testing.T, test func(*fleet)) {
 	}
 }
 
-func (f *fleet) check(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func (f *fleet) advanceTo(second float64) {
 	time.Sleep(time.Until(f.epoch.Add(time.Duration(second * float64(time.Second))))) //nolint:forbidigo // fake time
 }
@@ -85,7 +81,7 @@ func (f *fleet) wantStarts(job string, seconds ...int) {
 		got = append(got, int(start.Seconds()))
 	}
 	if !slices.Equal(got, seconds) {
-		f.t.Errorf("%s started at %v, want %v", job, got, seconds)
+		f.t.Fatalf("%s started at %v, want %v", job, got, seconds)
 	}
 }
 
@@ -137,13 +133,13 @@ func (f *fleet) start(lag time.Duration) *instance {
 	}
 	var err error
 	in.m, err = redlock.New(redlock.Config{Nodes: nodes, Attempts: f.attempts})
-	f.check(err)
+	require.NoError(f.t, err)
 	in.s, err = gocron.NewScheduler(append([]gocron.SchedulerOption{
 		in.adapter(),
 		gocron.WithClock(lateClock{clockwork.NewRealClock(), lag}),
 		gocron.WithGlobalJobOptions(gocron.WithTags("test")), // must not displace singleton mode
 	}, f.options...)...)
-	f.check(err)
+	require.NoError(f.t, err)
 	in.s.Start()
 	f.t.Cleanup(func() {
 		_ = in.shutdown()
@@ -157,8 +153,8 @@ func (in *instance) adapter() gocron.SchedulerOption {
 		return in.releasedAdapter()
 	}
 	if in.f.elected {
-		elector, err := gocronredlock.NewElector(in.m, "app")
-		in.f.check(err)
+		elector, err := gocronredlock.NewElector(in.m, in.f.name)
+		require.NoError(in.f.t, err)
 		elector.OnError = func(error) { in.reports.Add(1) }
 		in.shutdown = func() error { return elector.Shutdown(context.Background(), in.s) }
 		in.context = func(ctx context.Context, _ string) (context.Context, context.CancelFunc) {
@@ -167,7 +163,7 @@ func (in *instance) adapter() gocron.SchedulerOption {
 		return elector.Option()
 	}
 	locker, err := gocronredlock.NewLocker(in.m)
-	in.f.check(err)
+	require.NoError(in.f.t, err)
 	in.shutdown = sync.OnceValue(func() error { return in.s.Shutdown() })
 	in.context = locker.Context
 	return gocron.WithDistributedLocker(locker)
@@ -176,7 +172,7 @@ func (in *instance) adapter() gocron.SchedulerOption {
 func (in *instance) wantReports(n int64) {
 	in.f.t.Helper()
 	if got := in.reports.Load(); got != n {
-		in.f.t.Errorf("OnError was called %d times, want %d", got, n)
+		in.f.t.Fatalf("OnError was called %d times, want %d", got, n)
 	}
 }
 
@@ -192,7 +188,7 @@ func (in *instance) add(name string, when gocron.JobDefinition, length time.Dura
 	}
 	options := append([]gocron.JobOption{gocron.WithName(name), gocron.WithTags(name)}, in.f.jobOptions...)
 	_, err := in.s.NewJob(when, gocron.NewTask(in.f.record, name, work), options...)
-	in.f.check(err)
+	require.NoError(in.f.t, err)
 	return in
 }
 
@@ -224,4 +220,62 @@ func (c lossyConn) Write(p []byte) (int, error) {
 	}
 	c.in.f.requests.Add(1 + int64(bytes.Count(p, []byte("\r\n*")))) // a write can hold several
 	return c.Conn.Write(p)
+}
+
+func everyMinute() gocron.JobDefinition { return gocron.CronJob("* * * * *", false) }
+
+// pair schedules a job on two instances, and returns the one whose clock is two seconds ahead.
+func (f *fleet) pair(length time.Duration) *instance {
+	first := f.start(0).add("job", everyMinute(), length)
+	f.start(2*time.Second).add("job", everyMinute(), length)
+	return first
+}
+
+func everySecond() gocron.JobDefinition { return gocron.CronJob("* * * * * *", true) }
+
+// daily is first due at the given second of the test, which is below 60.
+func daily(second int) gocron.JobDefinition {
+	return gocron.CronJob(fmt.Sprintf("CRON_TZ=UTC %d 0 0 * * *", second), true)
+}
+
+// wantSpacing checks that the runs of a job are between least and most apart, up to the present.
+func (f *fleet) wantSpacing(job string, least, most time.Duration) {
+	f.t.Helper()
+	starts := f.startsOf(job)
+	if len(starts) == 0 || time.Since(f.epoch)-starts[len(starts)-1] > most {
+		f.t.Fatalf("%s has stopped: %v", job, starts)
+	}
+	for i := 1; i < len(starts); i++ {
+		if gap := starts[i] - starts[i-1]; gap < least || gap > most {
+			f.t.Fatalf("%s started at %v and then at %v, want %v to %v apart", job, starts[i-1], starts[i], least, most)
+		}
+	}
+}
+
+func (f *fleet) wantRuns(job string, n int) {
+	f.t.Helper()
+	if starts := f.startsOf(job); len(starts) != n {
+		f.t.Fatalf("%s started at %v, want %d runs", job, starts, n)
+	}
+}
+
+// runNow runs a job outside its schedule, and leaves that run out of the record.
+func (f *fleet) runNow(in *instance, name string) {
+	for _, job := range in.s.Jobs() {
+		if job.Name() == name {
+			require.NoError(f.t, job.RunNow())
+		}
+	}
+	time.Sleep(100 * time.Millisecond) //nolint:forbidigo // fake time
+	f.wantRuns(name, 1)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.starts, name)
+}
+
+// stop shuts the instance down as a process does before it exits.
+func (in *instance) stop() {
+	in.f.t.Helper()
+	require.NoError(in.f.t, in.shutdown())
+	require.NoError(in.f.t, in.m.Close(in.f.t.Context()))
 }

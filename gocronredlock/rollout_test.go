@@ -2,7 +2,6 @@ package gocronredlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -11,13 +10,15 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redlock-go/redlock/gocronredlock/testdata/released"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 func (in *instance) releasedAdapter() gocron.SchedulerOption {
 	if in.f.elected {
-		elector, err := released.NewElector(in.m, "app")
-		in.f.check(err)
+		elector, err := released.NewElector(in.m, in.f.name)
+		require.NoError(in.f.t, err)
 		in.shutdown = func() error { return elector.Shutdown(context.Background(), in.s) }
 		in.context = func(ctx context.Context, _ string) (context.Context, context.CancelFunc) {
 			return elector.Context(ctx)
@@ -25,57 +26,10 @@ func (in *instance) releasedAdapter() gocron.SchedulerOption {
 		return elector.Option()
 	}
 	locker, err := released.NewLocker(in.m)
-	in.f.check(err)
+	require.NoError(in.f.t, err)
 	in.shutdown = sync.OnceValue(func() error { return in.s.Shutdown() })
 	in.context = locker.Context
 	return gocron.WithDistributedLocker(locker)
-}
-
-// As in the released version, no option frees a job from the leader, and gocron calls no locker.
-func TestElector_IgnoresLockers(t *testing.T) {
-	unusable := struct{ gocron.Locker }{} // panics if it is called
-	options := map[string][]gocron.JobOption{
-		"scheduler":  nil,
-		"own":        {gocron.WithDistributedJobLocker(unusable)},
-		"disabled":   {gocron.WithDisabledDistributedJobLocker(true)},
-		"ownContext": {gocron.WithDisabledDistributedJobLocker(true), gocron.WithContext(context.Background())},
-	}
-	for name, jobOptions := range options {
-		for _, old := range []bool{true, false} {
-			t.Run(fmt.Sprint(name, ",released=", old), func(t *testing.T) {
-				withElectors(t, func(f *fleet) {
-					f.released = old
-					f.options = []gocron.SchedulerOption{gocron.WithDistributedLocker(unusable)}
-					f.jobOptions = jobOptions
-					leader := f.pair(0)
-					f.advanceTo(115)
-					leader.stop()
-					f.advanceTo(130)
-					f.wantStarts("job", 60, 122)
-				})
-			})
-		}
-	}
-}
-
-// An Elector keeps a context that an earlier option gave to all jobs.
-func TestElector_GlobalContext(t *testing.T) {
-	withElectors(t, func(f *fleet) {
-		type key struct{}
-		in := &instance{f: f, m: f.q.Manager}
-		var err error
-		in.s, err = gocron.NewScheduler(
-			gocron.WithGlobalJobOptions(gocron.WithContext(context.WithValue(f.t.Context(), key{}, "kept"))), in.adapter())
-		f.check(err)
-		values := make(chan any, 1)
-		_, err = in.s.NewJob(daily(1), gocron.NewTask(func(ctx context.Context) { values <- ctx.Value(key{}) }))
-		f.check(err)
-		in.s.Start()
-		if value := <-values; value != "kept" {
-			f.t.Errorf("the job's context has the value %v", value)
-		}
-		f.check(in.shutdown())
-	})
 }
 
 // No trigger runs twice when a job passes from the released version to this one or back, whichever
@@ -124,11 +78,11 @@ func TestRollout_EarlierOwner(t *testing.T) {
 				f.start(2*time.Second).add("job", everyMinute(), 0)
 				f.advanceTo(60)
 				owner, err := f.q.Manager.TryLock(f.t.Context(), ownerName, redlock.WithAutoRenew())
-				f.check(err)
+				require.NoError(f.t, err)
 				_, err = f.q.Manager.TryLock(f.t.Context(), markName)
-				f.check(err)
+				require.NoError(f.t, err)
 				f.advanceTo(leave)
-				f.check(owner.Unlock(f.t.Context()))
+				require.NoError(f.t, owner.Unlock(f.t.Context()))
 				f.advanceTo(130)
 				f.wantStarts("job", 122)
 			})
@@ -144,8 +98,6 @@ func TestRollout_EarlierSuccessor(t *testing.T) {
 		f.advanceTo(15.5)
 		owner.stop()
 		f.advanceTo(23.9)
-		if _, err := f.q.Manager.TryLock(f.t.Context(), markName); !errors.Is(err, redlock.ErrTaken) {
-			f.t.Errorf("acquiring the mark returned %v, want ErrTaken", err)
-		}
+		requirelock.Taken(f.t, f.q.Manager, markName)
 	})
 }
