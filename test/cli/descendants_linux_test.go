@@ -1,10 +1,10 @@
 package cli_test
 
 import (
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // escapes start "sh worker" outside the process group of the script.
@@ -29,7 +29,7 @@ func TestDescendants_Signal(t *testing.T) {
 		b.run("redlock run -n job true", 1)
 		p.send("\n")
 		p.wait(143)
-		b.wantKeys(0)
+		b.requireKeys(0)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestDescendants_DrainWithClose(t *testing.T) {
 // A worker in another process group dies when the lock is lost and when redlock is killed.
 func TestDescendants_Kill(t *testing.T) {
 	b := newBed(t, 1)
-	b.write("config.json", `{"nodes": "`+b.nodes+`", "ttl": "1h", "renew_interval": "100ms"}`)
+	b.writeRenewing(time.Hour)
 	b.write("worker", "echo ready; exec sleep 60")
 	for _, script := range escapes {
 		b.write("script", script)
@@ -169,35 +169,4 @@ func TestDescendants_Nested(t *testing.T) {
 	if out := p.wait(0, "got USR1"); strings.Count(out, "got TERM") != 1 {
 		t.Errorf("want one SIGTERM:\n%s", out)
 	}
-}
-
-// startKept starts a job with an escaped process, and returns the ID of the command's parent.
-func startKept(b *bed) (p *process, keeper int) {
-	b.write("script", `trap 'echo "$PPID forwarded"' USR1; trap 'exit 3' TERM
-		setsid --fork sh -c 'trap "" USR1; echo ready; exec sleep 60'; while :; do sleep 0.1; done 2>/dev/null`)
-	p = b.start("redlock run job sh script")
-	p.expect("ready\n")
-	start := p.seen
-	p.signal(syscall.SIGUSR1)
-	p.expect(" forwarded")
-	keeper, err := strconv.Atoi(strings.Fields(p.output[start:])[0])
-	if err != nil || keeper <= 1 {
-		b.Fatalf("no parent in %q", p.output)
-	}
-	return p, keeper
-}
-
-// The command's parent is the keeper. Signals to it are forwarded, it cannot be stopped, and the job
-// does not survive it.
-func TestKeeper_Signals(t *testing.T) {
-	b := newBed(t, 1)
-	p, keeper := startKept(b)
-	syscall.Kill(keeper, syscall.SIGSTOP)
-	syscall.Kill(keeper, syscall.SIGTERM)
-	p.wait(3)
-
-	p, keeper = startKept(b)
-	syscall.Kill(keeper, syscall.SIGKILL)
-	p.wait(137, "keeper process has died")
-	b.wantKeys(0)
 }

@@ -7,19 +7,23 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // counts maps a check and a status, such as "role ok", to the number of such findings.
 type counts map[string]int
 
-// doctor checks the findings, and that each problem comes with a fix.
+// doctor runs redlock doctor; see [bed.requireFindings].
 func (b *bed) doctor(status int, want counts, flags ...string) {
 	b.Helper()
-	out := b.run("redlock doctor --json "+strings.Join(flags, " "), status)
+	b.requireFindings(b.run("redlock doctor --json "+strings.Join(flags, " "), status), want)
+}
+
+// requireFindings requires that a JSON report has the findings, and a fix for each problem.
+func (b *bed) requireFindings(out string, want counts) {
+	b.Helper()
 	var report struct {
 		Findings []struct{ Check, Status, Fix string }
 	}
@@ -30,7 +34,7 @@ func (b *bed) doctor(status int, want counts, flags ...string) {
 	for _, f := range report.Findings {
 		got[f.Check+" "+f.Status]++
 		if f.Status != "ok" && f.Fix == "" {
-			b.Errorf("no fix for %+v", f)
+			b.Fatalf("no fix for %+v", f)
 		}
 	}
 	for finding, n := range want {
@@ -76,7 +80,7 @@ func TestDoctor_Permissions(t *testing.T) {
 	s := b.add(servers.Options{Durable: true})
 	b.nodes = "redis://locker:" + password + "@" + s.Addr
 	b.doctor(1, counts{"reachability failed": 1})
-	for _, c := range []struct {
+	cases := []struct {
 		denied string
 		status int
 		want   counts
@@ -90,24 +94,27 @@ func TestDoctor_Permissions(t *testing.T) {
 		{"-zrem", 0, counts{"permissions warning": 1}},
 		{"-hset", 0, counts{"permissions warning": 1}},
 		{"-set", 1, counts{"permissions failed": 1}},
-	} {
-		err := s.Client.ACLSetUser(t.Context(), "locker", "reset", "on", ">"+password, "~*", "&*", "+@all", c.denied).Err()
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.doctor(c.status, c.want)
+	}
+	// They run at the same time, because doctor waits two seconds for a queue that does not work.
+	var doctors []*process
+	for _, c := range cases {
+		user := "locker" + c.denied
+		require.NoError(t, s.Client.ACLSetUser(t.Context(), user, "on", ">"+password, "~*", "&*", "+@all", c.denied).Err())
+		b.nodes = "redis://" + user + ":" + password + "@" + s.Addr
+		doctors = append(doctors, b.start("redlock doctor --json"))
+	}
+	for i, c := range cases {
+		b.requireFindings(doctors[i].wait(c.status), c.want)
 	}
 }
 
 // With the ACL of earlier versions, doctor names a grant that is sufficient for the queue.
 func TestDoctor_QueueGrant(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{Durable: true})
+	s := b.add(servers.Options{})
 	b.nodes = "redis://locker:" + password + "@" + s.Addr
 	grant := func(rules string) {
-		if err := s.Client.ACLSetUser(t.Context(), "locker", strings.Fields(rules)...).Err(); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, s.Client.ACLSetUser(t.Context(), "locker", strings.Fields(rules)...).Err())
 	}
 	grant("on >" + password + " resetchannels &redlock:released:* ~redlock-doctor:* +@all -@sortedset")
 	_, rules, _ := strings.Cut(b.run("redlock doctor", 0, "not served in order"), "fix: grant ")
@@ -121,21 +128,10 @@ func TestDoctor_QueueGrant(t *testing.T) {
 // Under a restart guard, a node without EVAL fails although the others form a quorum, and a quarantine is a warning.
 func TestDoctor_Guard(t *testing.T) {
 	b := newBed(t, 3)
-	b.write("guard.yaml", fmt.Sprintf("restart_guard: 1h\nnodes: %q", b.nodes))
+	b.writeGuarded()
 	b.doctor(1, counts{"permissions ok": 3, "quarantine warning": 3, "quorum failed": 1}, "--config guard.yaml")
 
-	nodes, err := redlock.ParseNodes(b.nodes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m, err := redlock.New(redlock.Config{Nodes: nodes, RestartGuard: time.Hour, NodeTimeout: 10 * time.Second})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer m.Close(t.Context())
-	if err := m.Admit(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	b.admit()
 	b.doctor(0, counts{"permissions ok": 3, "quarantine warning": 0, "quorum ok": 1}, "--config guard.yaml")
 
 	b.servers[2].Client.ACLSetUser(t.Context(), "default", "-eval")
@@ -147,7 +143,7 @@ func TestDoctor_Guard(t *testing.T) {
 // Doctor logs in and selects the database as the library does.
 func TestDoctor_Login(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{Durable: true})
+	s := b.add(servers.Options{})
 	healthy := counts{"reachability ok": 1, "eviction ok": 1, "permissions ok": 1, "quorum ok": 1}
 	for _, user := range []string{"default@", "default:" + password + "@", ":" + password + "@"} {
 		b.nodes = "redis://" + user + s.Addr

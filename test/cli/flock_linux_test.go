@@ -1,17 +1,10 @@
 package cli_test
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-
-	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // lockers are the programs that must be interchangeable. LOCK stands for one of them in a line.
@@ -22,7 +15,7 @@ var (
 	elapsed     = regexp.MustCompile(`took \d+\.\d{6} `)
 )
 
-// compare runs line with both programs, and checks that they have the given status and the same output.
+// compare runs line with both programs, and requires that they have the given status and the same output.
 // Lines are sorted, because flock buffers its own.
 func (b *bed) compare(line string, status int) {
 	b.Helper()
@@ -33,7 +26,7 @@ func (b *bed) compare(line string, status int) {
 		outputs = append(outputs, strings.Join(slices.Sorted(strings.Lines(strings.ToLower(out))), ""))
 	}
 	if sameWords := status != 64; sameWords && outputs[0] != outputs[1] {
-		b.Errorf("%s: flock prints %q, and redlock %q", line, outputs[0], outputs[1])
+		b.Fatalf("%s: flock prints %q, and redlock %q", line, outputs[0], outputs[1])
 	}
 }
 
@@ -123,35 +116,6 @@ func TestFlock_Background(t *testing.T) {
 			p.send("\n")
 			p.wait(0, "alive")
 		}
-	}
-}
-
-// As the first process of a container, redlock has the statuses of flock(1), reaps orphans, and
-// forwards signals.
-func TestFlock_FirstProcess(t *testing.T) {
-	b := newBed(t, 1)
-	const container = "unshare --map-root-user --pid --kill-child --mount-proc "
-	if out, err := exec.Command("sh", "-c", container+"true").CombinedOutput(); err != nil {
-		servers.SkipFor(t, fmt.Sprintf("no PID namespaces: %v: %s", err, out))
-	}
-	for command, status := range map[string]int{
-		"-c 'exit 42'": 42, "-c 'kill -INT $$'": 130, "-c 'kill -TERM $$'": 143, "-c 'kill -KILL $$'": 137, "missing": 69,
-	} {
-		b.compare(container+"LOCK job "+command, status)
-	}
-	b.write("orphan", `pid=$(true & echo $!); while [ -e /proc/$pid ]; do sleep 0.01; done`)
-	b.run(container+"redlock run job sh orphan", 0)
-	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
-		p := b.start(container + "redlock run job -c 'echo ready; exec sleep 60'")
-		p.expect("ready")
-		child, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.cmd.Process.Pid))
-		first, err := strconv.Atoi(strings.TrimSpace(string(child)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		syscall.Kill(first, sig)
-		p.wait(128 + int(sig))
-		b.wantKeys(0)
 	}
 }
 

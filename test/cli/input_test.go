@@ -8,11 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // Bad arguments have status 64 and a message without passwords.
-func TestUsage(t *testing.T) {
+func TestInput_Usage(t *testing.T) {
 	b := newBed(t, 1)
 	for args, message := range map[string]string{
 		"inspct job":                      "Did you mean",
@@ -40,7 +41,7 @@ func TestUsage(t *testing.T) {
 }
 
 // A bad configuration has status 78, and falls back neither to localhost nor to the environment.
-func TestConfig_Invalid(t *testing.T) {
+func TestInput_InvalidConfig(t *testing.T) {
 	b := newBed(t, 1)
 	for text, message := range map[string]string{
 		"":                            "no nodes",
@@ -90,9 +91,10 @@ func TestInput_Duration(t *testing.T) {
 	} {
 		b.write("config", fmt.Sprintf("nodes: %s\nttl: %s\n", b.nodes, text))
 		for _, flags := range []string{"--config config", "--ttl '" + text + "'"} {
-			if got := b.ttlOfRun(flags); got > want || got <= want-patience {
-				t.Errorf("%s (%s): the TTL is %v, want %v", flags, text, got, want)
-			}
+			start := time.Now()
+			got := b.ttlOfRun(flags)
+			elapsed := time.Since(start) + time.Second // the server has its own clock
+			require.Between(t, fmt.Sprintf("the TTL with %s (%s)", flags, text), got, want-elapsed, want)
 		}
 	}
 	for text, cause := range map[string]string{"1 5s": "no unit", "1M": "months", "20000w": "out of range"} {
@@ -120,7 +122,7 @@ func TestInput_YAML(t *testing.T) {
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(nodes, ""), "\x00") + "\x00"
 	for _, text := range []string{nodes + "---\n", "---\n---\n" + nodes + "...\n", "\ufeff" + nodes, utf16} {
 		b.write("config", text)
-		b.run("redlock run --config config job -- true", 0)
+		b.run("redlock run --config config job -- echo ran", 0, "ran")
 	}
 }
 
@@ -131,7 +133,7 @@ func TestInput_NodeList(t *testing.T) {
 	for _, format := range []string{`"redis://%s", "redis://%s"`, `[%s, %s]`, `['%s', '%s']`} {
 		b.nodes = fmt.Sprintf(format, first.Addr, second.Addr)
 		p := b.hold()
-		b.wantKeys(2) // the quorum of two is two
+		b.requireKeys(2) // the quorum of two is two
 		p.send("\n")
 		p.wait(7)
 	}
@@ -149,39 +151,10 @@ func TestInput_SentinelScheme(t *testing.T) {
 		"redis+sentinel://" + authority + "/leader", "redis-sentinel://" + authority + "/0#leader",
 	} {
 		p := b.hold()
-		b.wantKeys(1)
+		b.requireKeys(1)
 		p.send("\n")
 		p.wait(7)
 	}
 	b.nodes = "sentinel://" + authority + "/0"
 	b.run("redlock run job -- true", 78, "Sentinel", "redis+sentinel://")
-}
-
-// A file that would be expensive to decode is rejected by a limit, in little processor time.
-func TestInput_LargeFile(t *testing.T) {
-	b := newBed(t, 0)
-	numbered := func(format string, n int) string {
-		var text strings.Builder
-		for i := range n {
-			fmt.Fprintf(&text, format, i, i+1)
-		}
-		return text.String()
-	}
-	for _, c := range []struct{ text, cause string }{
-		{strings.Repeat("ttl: 1s\n", 5000), "duplicate key"},
-		{numbered("k%d: %d\n", 70000), "too many keys"},
-		{"nodes:\n- {" + numbered("k%d%d,", 5000) + "}", "too many keys"},
-		{"nodes: [" + strings.Repeat("a,", 500000) + "]", "too many keys and list entries"},
-		{"a0: &a0 {a: 1}\n" + numbered("a%[2]d: &a%[2]d {<<: [*a%[1]d, *a%[1]d, *a%[1]d]}\n", 14), "aliases"},
-		{"nodes: " + strings.Repeat("[", 5000) + strings.Repeat("]", 5000), "nested too deeply"},
-		{numbered("%%TAG !a%d! %d\n", 5000) + "---\nttl: 1s", "directives"},
-		{`{"nodes": [[` + strings.Repeat("{},", 300000) + "1]]}", "too many entries"},
-	} {
-		b.write("config", c.text)
-		p := b.start("redlock run --config config job -- true")
-		p.wait(78, c.cause)
-		if used := p.cmd.ProcessState.UserTime(); used > 3*time.Second {
-			t.Errorf("%.30q: took %v of processor time", c.text, used)
-		}
-	}
 }

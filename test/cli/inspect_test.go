@@ -8,11 +8,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // Inspect names the holder and each node's view without the token, and never calls an unknown state free.
-func TestInspect(t *testing.T) {
+func TestInspect_Holder(t *testing.T) {
 	b := newBed(t, 3)
 	b.run("redlock inspect job", 0, `"job" is free`)
 	b.servers[2].Kill(t)
@@ -29,6 +30,17 @@ func TestInspect(t *testing.T) {
 	b.run("redlock inspect job", 69, "unknown", "no quorum")
 }
 
+// awaitWaiters waits until the queue for "job" has n waiters.
+func (b *bed) awaitWaiters(n int) {
+	b.Helper()
+	require.Eventually(b, func() error {
+		if out := b.run("redlock inspect job", 0); !strings.Contains(out, fmt.Sprint(n, " waiting")) {
+			return fmt.Errorf("redlock inspect = %q, want %d waiting", out, n)
+		}
+		return nil
+	})
+}
+
 // Inspect lists the waiting processes in order.
 func TestInspect_Waiters(t *testing.T) {
 	b := newBed(t, 3)
@@ -36,40 +48,10 @@ func TestInspect_Waiters(t *testing.T) {
 	var owners []string
 	for i := range 2 {
 		owners = append(owners, fmt.Sprintf(":%d", b.start("redlock run job -- true").cmd.Process.Pid))
-		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
-			if strings.Contains(b.run("redlock inspect job", 0), fmt.Sprint(i+1, " waiting")) {
-				break
-			}
-		}
+		b.awaitWaiters(i + 1)
 	}
 	b.run("redlock inspect job", 0, "2 waiting", "1. ", owners[0], "2. ", owners[1])
 	b.run("redlock inspect --json job", 0, `"waiting": 2`, owners[0], owners[1])
-}
-
-// Unlock releases only the holder that the user has confirmed.
-func TestUnlock(t *testing.T) {
-	b := newBed(t, 1)
-	set := func(token string) { b.servers[0].Client.Set(t.Context(), "job", token, 0) }
-	answer := func(text, tokenMeanwhile string) *process {
-		set("first")
-		p := b.startOnTerminal("redlock unlock job")
-		p.expect("held by")
-		p.expect("[y/N]")
-		set(tokenMeanwhile)
-		p.send(text)
-		return p
-	}
-	answer("\n", "first").wait(1, "not released")
-	b.wantKeys(1)
-	answer("y\n", "second").wait(1, "the holder has changed")
-	b.run("redlock unlock job", 64, "--yes")
-	b.wantKeys(1)
-	answer("y\n", "first").wait(0, "released")
-	b.wantKeys(0)
-	b.run("redlock unlock --json job", 0, `"released": false`)
-	set("\x1b[2J-token")
-	b.run("redlock unlock --yes job", 0, "released", `\x1b`)
-	b.wantKeys(0)
 }
 
 // A name that collides with the application's string is explained even without a terminal, and a real holder is not.

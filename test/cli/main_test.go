@@ -1,6 +1,10 @@
 //go:build unix
 
-// Package cli_test runs the redlock command as a process against real servers.
+// Package cli_test runs the redlock command as a process against real servers. A test belongs here
+// if it is about what a shell user sees: arguments, output, exit status, signals and terminals.
+//
+// The tests of scale, and those that wait for a lock to expire or need a PID namespace, have the
+// build tag "full".
 package cli_test
 
 import (
@@ -12,11 +16,22 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-const password = "hush-hush"
+const (
+	password     = "hush-hush"
+	restartGuard = time.Hour
+
+	// shortTTL is for the tests that must outlast a TTL.
+	shortTTL = 5 * time.Second
+)
 
 var binDir string // contains the command
 
@@ -27,6 +42,7 @@ func TestMain(m *testing.M) {
 			signal.Notify(make(chan os.Signal, 1), sig)
 		}
 	}
+	logging.Disable()
 	os.Exit(buildAndRun(m))
 }
 
@@ -38,7 +54,9 @@ func buildAndRun(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(binDir)
-	if out, err := exec.Command("go", "-C", "../../cmd/redlock", "build", "-o", binDir).CombinedOutput(); err != nil {
+	// Without debug information, linking takes half the time.
+	build := exec.Command("go", "-C", "../../cmd/redlock", "build", "-ldflags=-s -w", "-o", binDir)
+	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Printf("%v\n%s", err, out)
 		return 1
 	}
@@ -72,27 +90,50 @@ func (b *bed) add(options servers.Options) *servers.Server {
 
 func (b *bed) write(name, text string) {
 	b.Helper()
-	if err := os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o700); err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o700))
 }
 
-// hold makes another process the holder of "job".
+// hold makes another process the holder of "job". Its lock does not expire during a test, so a
+// successor shows that it was released.
 func (b *bed) hold() *process {
 	b.Helper()
-	p := b.start(`redlock run job -- sh -c 'echo ready; read line; exit 7'`)
+	p := b.start(`redlock run --ttl 1h job -- sh -c 'echo ready; read line; exit 7'`)
 	p.expect("ready")
 	return p
 }
 
-// wantKeys checks how many servers have the lock "job".
-func (b *bed) wantKeys(want int64) {
+// requireKeys requires that want servers have the lock "job".
+func (b *bed) requireKeys(want int64) {
 	b.Helper()
 	var got int64
 	for _, s := range b.servers {
-		got += s.Client.Exists(b.Context(), "job").Val()
+		n, err := s.Client.Exists(b.Context(), "job").Result()
+		require.NoError(b, err)
+		got += n
 	}
-	if got != want {
-		b.Errorf("%d servers have the lock, want %d", got, want)
-	}
+	require.Equal(b, "the number of servers with the lock", got, want)
+}
+
+// writeRenewing writes config.json, with which a lock is renewed ten times a second. A loss is then
+// noticed soon, and a renewal may be late by most of the TTL.
+func (b *bed) writeRenewing(ttl time.Duration) {
+	b.Helper()
+	b.write("config.json", fmt.Sprintf(`{"nodes": %q, "ttl": %q, "renew_interval": "100ms"}`, b.nodes, ttl))
+}
+
+// writeGuarded writes guard.yaml, which has a restart guard.
+func (b *bed) writeGuarded() {
+	b.Helper()
+	b.write("guard.yaml", fmt.Sprintf("nodes: %q\nrestart_guard: %v\n", b.nodes, restartGuard))
+}
+
+// admit ends the quarantine of the nodes under guard.yaml.
+func (b *bed) admit() {
+	b.Helper()
+	nodes, err := redlock.ParseNodes(b.nodes)
+	require.NoError(b, err)
+	m, err := redlock.New(redlock.Config{Nodes: nodes, RestartGuard: restartGuard, NodeTimeout: require.Deadline})
+	require.NoError(b, err)
+	defer m.Close(b.Context())
+	require.NoError(b, m.Admit(b.Context()))
 }

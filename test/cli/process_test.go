@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/creack/pty"
-)
 
-const patience = 20 * time.Second
+	"github.com/redlock-go/redlock/internal/testing/require"
+)
 
 // A process is a running command line with merged output.
 type process struct {
@@ -41,9 +41,7 @@ func (b *bed) start(line string) *process {
 	input, _ := cmd.StdinPipe()
 	output, _ := cmd.StdoutPipe()
 	cmd.Stderr = cmd.Stdout
-	if err := cmd.Start(); err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, cmd.Start())
 	return newProcess(b.T, cmd, input, output)
 }
 
@@ -51,9 +49,7 @@ func (b *bed) startOnTerminal(line string) *process {
 	b.Helper()
 	cmd := b.command(line)
 	terminal, err := pty.Start(cmd)
-	if err != nil {
-		b.Fatal(err)
-	}
+	require.NoError(b, err)
 	b.Cleanup(func() { terminal.Close() })
 	return newProcess(b.T, cmd, terminal, terminal)
 }
@@ -92,7 +88,7 @@ func (p *process) read() bool {
 	case chunk, open := <-p.chunks:
 		p.output += chunk
 		return open
-	case <-time.After(patience):
+	case <-time.After(require.Deadline):
 		p.t.Fatalf("%s: it or a descendant is still running after:\n%s", p.cmd, p.output)
 		return false
 	}
@@ -122,16 +118,16 @@ func (p *process) status() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// wait returns the complete output. It checks the [process.status], that texts appear in order, and
+// wait returns the complete output. It requires the [process.status], that texts appear in order, and
 // that the password does not.
 func (p *process) wait(want int, texts ...string) string {
 	p.t.Helper()
 	got := p.status()
 	if got != want {
-		p.t.Errorf("%s: status %d, want %d:\n%s", p.cmd, got, want, p.output)
+		p.t.Fatalf("%s: status %d, want %d:\n%s", p.cmd, got, want, p.output)
 	}
 	if strings.Contains(p.output, password) {
-		p.t.Errorf("%s: the output contains the password:\n%s", p.cmd, p.output)
+		p.t.Fatalf("%s: the output contains the password:\n%s", p.cmd, p.output)
 	}
 	for _, text := range texts {
 		p.expect(text)

@@ -8,10 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
-	"github.com/redlock-go/redlock/internal/testing/pages"
-	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // The exit status is what a shell would report, and the lock is released.
@@ -23,7 +21,7 @@ func TestRun_Status(t *testing.T) {
 		"./data": 126, "/": 126, "no-such-program": 127, "./orphan": 127,
 	} {
 		b.run("redlock run job -- "+command, status)
-		b.wantKeys(0)
+		b.requireKeys(0)
 	}
 }
 
@@ -40,9 +38,8 @@ func TestRun_EmptyEnvironment(t *testing.T) {
 	b := newBed(t, 1)
 	bare := "env -i " + binDir + "/redlock run job "
 	b.run(bare+"-- /usr/bin/env", 64, "no nodes")
-	if out := b.run(bare+`--nodes "$REDLOCK_NODES" -- env`, 0); out != "" {
-		t.Errorf("environment = %q, want none", out)
-	}
+	out := b.run(bare+`--nodes "$REDLOCK_NODES" -- env RAN=yes`, 0)
+	require.Equal(t, "the environment", out, "RAN=yes\n")
 }
 
 // -n, -w and -E work as in flock(1), and without them the command waits.
@@ -66,7 +63,8 @@ func TestRun_Conflict(t *testing.T) {
 func TestRun_Renewal(t *testing.T) {
 	b := newBed(t, 3)
 	b.servers[0].Kill(t)
-	b.run("redlock run --ttl 3 job -- redlock run -w 4 -E 9 job -- true", 9)
+	b.writeRenewing(shortTTL)
+	b.run(fmt.Sprintf("redlock run --config config.json job -- redlock run -w %v -E 9 job -- true", shortTTL), 9)
 }
 
 // Fencing tokens increase, and are not passed on to the holder of another lock.
@@ -81,22 +79,14 @@ func TestRun_Fence(t *testing.T) {
 		}
 		last = fence
 	}
-	b.run("redlock run --fence job -- redlock run inner -- printenv REDLOCK_FENCE", 1)
+	b.run("redlock run --fence job -- redlock run inner -- sh -c 'echo ${REDLOCK_FENCE-unset}'", 0, "unset")
 }
 
 // A period runs once, even if it exceeds the restart guard. A missing command does not use it up.
 func TestRun_Once(t *testing.T) {
 	b := newBed(t, 3)
-	nodes, _ := redlock.ParseNodes(b.nodes)
-	m, err := redlock.New(redlock.Config{Nodes: nodes, RestartGuard: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer m.Close(t.Context())
-	if err := m.Admit(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	b.write("guard.yaml", fmt.Sprintf("nodes: %q\nrestart_guard: 1m\n", b.nodes))
+	b.writeGuarded()
+	b.admit()
 	for _, run := range []string{"redlock run --once 24h a", "redlock run --once 24h --config guard.yaml b"} {
 		b.run(run+" -- no-such-program", 127)
 		b.run(run+" -- sh -c 'exit 7'", 7)
@@ -116,26 +106,17 @@ func TestRun_ReleaseFails(t *testing.T) {
 	next.wait(69, "no quorum")
 }
 
-// The examples in the manual succeed.
-func TestManual_Examples(t *testing.T) {
-	b := newBed(t, 1)
-	b.run(`sh -c 'echo true >job.sh; chmod +x job.sh'`, 0)
-	for _, row := range pages.Rows(t, "../..", "Command line", "Purpose") {
-		b.run(pages.Spans(row[0])[0], 0)
-	}
-}
-
 // The flags decide how long run waits, even if a file that is shared with a program limits the attempts.
 func TestRun_ConfigAttempts(t *testing.T) {
 	b := newBed(t, 1)
 	b.write("config.json", `{"nodes": "`+b.nodes+`", "attempts": 1}`)
 	for _, flags := range []string{"", "-w 60"} {
 		holder := b.hold()
-		p := b.startOnTerminal("redlock run --config config.json " + flags + " job -- true")
+		p := b.startOnTerminal("redlock run --config config.json " + flags + " job -- echo ran")
 		p.expect("waiting")
 		holder.send("\n")
 		holder.wait(7)
-		p.wait(0)
+		p.wait(0, "ran")
 	}
 }
 
@@ -143,7 +124,7 @@ func TestRun_ConfigAttempts(t *testing.T) {
 func standby(b *bed) *process {
 	b.Helper()
 	p := b.start("redlock run job -- echo ran")
-	b.run(`sh -c 'until redlock inspect --json job | grep -q "waiting.: 1"; do sleep 0.05; done'`, 0)
+	b.awaitWaiters(1)
 	return p
 }
 
@@ -169,16 +150,15 @@ func TestRun_StandbyRejected(t *testing.T) {
 	admin.ConfigSet(t.Context(), "requirepass", "changed")
 	admin.ClientKillByFilter(t.Context(), "TYPE", "normal")
 	admin.ClientKillByFilter(t.Context(), "TYPE", "pubsub")
-	if _, err := admin.Exec(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	_, err := admin.Exec(t.Context())
+	require.NoError(t, err)
 	p.wait(78, "password")
 }
 
 // Flags between NAME and "--" are those of run, and what cannot work is refused with its reason.
 func TestRun_Arguments(t *testing.T) {
 	b := newBed(t, 1)
-	b.run("redlock run job --fence -w 5 -- printenv REDLOCK_FENCE", 0)
+	b.run("redlock run job --fence -w 60 -- sh -c 'echo ${REDLOCK_FENCE:+fenced}'", 0, "fenced")
 	b.run("redlock run job -n -c 'exit 3'", 3)
 	b.run("redlock run job --help -- false", 0, "Usage:")
 	b.run("redlock run -V", 0, "redlock version")

@@ -4,11 +4,11 @@ package cli_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -48,11 +48,11 @@ func TestSchedule_LateTrigger(t *testing.T) {
 	b := newBed(t, 1)
 	hour := time.Now().Truncate(time.Hour)
 	at := func(d time.Duration) string {
-		return fmt.Sprint("redlock run --every 1h --skip-exit-code 9 --at @", hour.Add(d).Unix(), " job -- true")
+		return fmt.Sprint("redlock run --every 1h --skip-exit-code 9 --at @", hour.Add(d).Unix(), " job -- echo ran")
 	}
-	b.run(at(-time.Hour), 0)
+	b.run(at(-time.Hour), 0, "ran")
 	b.run(at(-time.Minute), 9)
-	b.run(at(0), 0)
+	b.run(at(0), 0, "ran")
 	b.run(at(-200*time.Hour), 78, "--at", "retention")
 }
 
@@ -79,7 +79,8 @@ func TestSchedule_Outage(t *testing.T) {
 	s := b.add(servers.Options{})
 	s.Kill(t)
 	var triggers []*process
-	for _, flags := range []string{"--every 3650d a", "--every 3650d a", "--once 1h -w 60 b", "--once 1h -w 60 b"} {
+	// By default, --every waits for one and a half TTLs.
+	for _, flags := range slices.Repeat([]string{"--every 3650d --ttl 1m a", "--once 1h -w 60 b"}, 2) {
 		triggers = append(triggers, b.start("redlock run "+flags+" -- echo ran"))
 	}
 	b.run("redlock run --once 1h c -- true", 69) // so the others have met the outage too
@@ -97,23 +98,15 @@ func TestSchedule_Outage(t *testing.T) {
 func TestSchedule_ShorterPeriod(t *testing.T) {
 	b := newBed(t, 1)
 	b.run("redlock run --once 24h job -- echo daily", 0, "daily")
-	b.run("redlock run --once 1m job -- echo often", 0, "often")
-	b.run("redlock run --once 1m -E 9 job -- true", 9)
+	b.run("redlock run --once 1h job -- echo often", 0, "often")
+	b.run("redlock run --once 1h -E 9 job -- true", 9)
 }
 
 // A run is remembered for longer than the restart guard allows a lock to last.
 func TestSchedule_RestartGuard(t *testing.T) {
 	b := newBed(t, 1)
-	nodes, _ := redlock.ParseNodes(b.nodes)
-	m, err := redlock.New(redlock.Config{Nodes: nodes, RestartGuard: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer m.Close(t.Context())
-	if err := m.Admit(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	b.write("guard.yaml", fmt.Sprintf("nodes: %q\nrestart_guard: 1m\n", b.nodes))
+	b.writeGuarded()
+	b.admit()
 	b.run("redlock run --config guard.yaml --id 1 job -- echo ran", 0, "ran")
 	b.run("redlock run --config guard.yaml --id 1 --skip-exit-code 9 job -- true", 9)
 }

@@ -19,7 +19,7 @@ func TestTerminal_InterruptWaiting(t *testing.T) {
 	p.expect("waiting for")
 	p.send(ctrlC)
 	p.wait(130)
-	b.wantKeys(1)
+	b.requireKeys(1)
 }
 
 // Ctrl-C ends the command and the calling script, whichever has the terminal, and releases the lock.
@@ -31,7 +31,7 @@ func TestTerminal_InterruptRunning(t *testing.T) {
 		p.expect("ready")
 		p.send(ctrlC)
 		p.wait(130)
-		b.wantKeys(0)
+		b.requireKeys(0)
 	}
 }
 

@@ -3,19 +3,15 @@
 package cli_test
 
 import (
-	"path/filepath"
-	"runtime"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 )
 
 // stubborn is a script that reports SIGTERM but survives it, as does its child.
 const stubborn = `sh -c 'trap "" TERM; sleep 60 & trap "echo got TERM" TERM; echo ready; wait; wait'`
-
-// escape is a prefix that takes a command out of its process group and away from its parent, on
-// the system where it still belongs to the job then.
-var escape = map[string]string{"linux": "setsid --fork "}[runtime.GOOS]
 
 // Signals reach the script and its children, and the lock is held until the script exits.
 func TestRun_Signals(t *testing.T) {
@@ -26,10 +22,10 @@ func TestRun_Signals(t *testing.T) {
 		p.expect("ready")
 		p.signal(sig)
 		p.expect("cleanup")
-		b.wantKeys(1)
+		b.requireKeys(1)
 		p.send("\n")
 		p.wait(3)
-		b.wantKeys(0)
+		b.requireKeys(0)
 	}
 }
 
@@ -42,15 +38,15 @@ func TestRun_Nohup(t *testing.T) {
 func TestRun_Leftovers(t *testing.T) {
 	b := newBed(t, 1)
 	b.write("script", stubborn+" & read line; exit 3")
-	p := b.start("redlock run --grace 1.5 job -- sh script")
+	p := b.start("redlock run --grace 3 job -- sh script")
 	p.expect("ready")
 	p.send("\n")
 	p.expect("got TERM")
-	b.wantKeys(1)
+	b.requireKeys(1)
 	if out := p.wait(3, "redlock: killed "); !strings.Contains(out, "sent SIGTERM to ") {
 		t.Errorf("SIGTERM was not reported:\n%s", out)
 	}
-	b.wantKeys(0)
+	b.requireKeys(0)
 }
 
 // A worker whose shell has died from SIGTERM drains under a renewed lock. It gets other signals, but
@@ -59,16 +55,17 @@ func TestRun_Drain(t *testing.T) {
 	b := newBed(t, 1)
 	b.write("worker", `trap "echo got TERM" TERM; trap "echo drained; exit" USR1
 		echo ready; while :; do sleep 0.1; done 2>/dev/null`)
-	p := b.start("redlock run --ttl 3 job -c 'sh worker; echo done'")
+	b.writeRenewing(shortTTL)
+	p := b.start("redlock run --config config.json job -c 'sh worker; echo done'")
 	p.expect("ready")
 	p.signal(syscall.SIGTERM)
 	p.expect("got TERM")
-	b.run("redlock run -w 3.2 -E 9 job true", 9)
+	b.run(fmt.Sprintf("redlock run -w %v -E 9 job true", shortTTL), 9)
 	p.signal(syscall.SIGUSR1)
 	if out := p.wait(143, "drained"); out != "ready\ngot TERM\ndrained\n" {
 		t.Errorf("output = %q, want one SIGTERM and no message", out)
 	}
-	b.wantKeys(0)
+	b.requireKeys(0)
 }
 
 // The end of the grace period does not repeat a forwarded SIGTERM.
@@ -93,7 +90,7 @@ func TestRun_SlowFilter(t *testing.T) {
 // Work that is cut short is a failure even if the command itself has succeeded.
 func TestRun_LostAfterExit(t *testing.T) {
 	b := newBed(t, 1)
-	b.write("config.json", `{"nodes": "`+b.nodes+`", "ttl": "1h", "renew_interval": "100ms"}`)
+	b.writeRenewing(time.Hour)
 	p := b.startOnTerminal("redlock run --config config.json --grace 1h job -c 'sleep 60 &'")
 	p.expect("the command has exited; waiting for")
 	b.run("redlock unlock --yes job", 0)
@@ -108,62 +105,20 @@ func TestRun_Killed(t *testing.T) {
 	p.wait(137)
 }
 
-// watchedRun starts a stubborn script. The second process relays its output, and ends with the job.
-func watchedRun(b *bed) (run, group *process) {
-	if err := syscall.Mkfifo(filepath.Join(b.dir, "fifo"), 0o600); err != nil {
-		b.Fatal(err)
-	}
-	b.write("script", "exec >fifo; "+escape+stubborn+" & wait")
-	group = b.start("cat fifo")
-	run = b.start("redlock run --ttl 6 job -- sh script")
-	group.expect("ready")
-	return run, group
-}
-
-// Without a majority, the group gets SIGTERM and is dead while the unrenewed keys still exist.
-func TestRun_MajorityLost(t *testing.T) {
-	b := newBed(t, 3)
-	b.servers[0].Kill(t)
-	run, group := watchedRun(b)
-	// This server stops renewing, but still shows whether its key has expired.
-	witness := b.servers[1].Client
-	if err := witness.ACLSetUser(t.Context(), "default", "-@scripting", "-@write").Err(); err != nil {
-		t.Fatal(err)
-	}
-	group.wait(0, "got TERM")
-	if witness.Exists(t.Context(), "job").Val() != 1 {
-		t.Error("the command outlived the lock")
-	}
-	run.wait(75, "could not be renewed")
-}
-
-// A silent majority is a failure even if the command exits cleanly on SIGTERM.
-func TestRun_MajoritySilent(t *testing.T) {
-	b := newBed(t, 3)
-	p := b.start(`redlock run --ttl 4 job -- sh -c 'trap "echo clean; exit 0" TERM; sleep 60 & echo ready; wait'`)
-	p.expect("ready")
-	b.servers[0].Pause(t)
-	b.servers[1].Kill(t)
-	p.expect("clean")
-	b.servers[0].Continue(t)
-	p.wait(75, "could not be renewed")
-}
-
-// If redlock is stopped, the group is dead before the lock expires.
-func TestRun_Stopped(t *testing.T) {
+// If the lock cannot be renewed, the job is killed, even if it survives SIGTERM.
+func TestRun_NotRenewed(t *testing.T) {
 	b := newBed(t, 1)
-	run, group := watchedRun(b)
-	run.signal(syscall.SIGSTOP)
-	group.wait(0)
-	b.wantKeys(1)
-	run.signal(syscall.SIGCONT)
-	run.wait(75, "could not be renewed")
+	b.writeRenewing(shortTTL)
+	p := b.start("redlock run --config config.json job -- " + stubborn)
+	p.expect("ready")
+	b.servers[0].Kill(t)
+	p.wait(75, "could not be renewed")
 }
 
 // A lost lock ends the group long before the validity would.
 func TestRun_Lost(t *testing.T) {
 	b := newBed(t, 1)
-	b.write("config.json", `{"nodes": "`+b.nodes+`", "ttl": "1h", "renew_interval": "100ms"}`)
+	b.writeRenewing(time.Hour)
 	p := b.start("redlock run --config config.json job -- " + stubborn)
 	p.expect("ready")
 	b.run("redlock unlock --yes job", 0)
@@ -176,5 +131,5 @@ func TestRun_ClosedOutput(t *testing.T) {
 	b.write("script", `mkfifo pipe; exec 3<>pipe 4>pipe 3<&-; redlock run --verbose job -c 'touch ran; echo x' >&4 2>&4`)
 	b.run("sh script", 128+int(syscall.SIGPIPE))
 	b.run("ls ran", 0)
-	b.wantKeys(0)
+	b.requireKeys(0)
 }
