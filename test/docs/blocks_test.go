@@ -1,6 +1,3 @@
-// Package docs_test holds README.md and the guides in docs/ to what really
-// happens, where servers, other libraries or YAML are needed for that. Package
-// redlock has the rest of these tests.
 package docs_test
 
 import (
@@ -20,9 +17,9 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-const root = "../.."
-
-func TestEveryYAMLBlockConfiguresAManager(t *testing.T) {
+// Every YAML block is a valid configuration.
+func TestBlocks_YAML(t *testing.T) {
+	t.Parallel()
 	for _, block := range pages.Blocks(t, root, "yaml") {
 		var cfg redlock.Config
 		err := yaml.Unmarshal([]byte(block.Text), &cfg)
@@ -35,7 +32,9 @@ func TestEveryYAMLBlockConfiguresAManager(t *testing.T) {
 	}
 }
 
-func TestAServerStartsWithEveryConfiguration(t *testing.T) {
+// Every supported server starts with each block of server settings, and applies it.
+func TestBlocks_ServerConfig(t *testing.T) {
+	t.Parallel()
 	for _, kind := range servers.All() {
 		t.Run(kind.Name, func(t *testing.T) {
 			t.Parallel()
@@ -54,7 +53,8 @@ func TestAServerStartsWithEveryConfiguration(t *testing.T) {
 	}
 }
 
-func TestEveryCommandToAServerIsAnswered(t *testing.T) {
+// A server accepts every command in a block of Redis commands.
+func TestBlocks_RedisCommands(t *testing.T) {
 	t.Parallel()
 	server := servers.Start(t, servers.Redis70, servers.Options{}) // the oldest
 	for _, block := range pages.Blocks(t, root, "redis") {
@@ -70,38 +70,40 @@ func TestEveryCommandToAServerIsAnswered(t *testing.T) {
 	}
 }
 
-func TestEveryCommandOfAShellWorks(t *testing.T) {
+// Every shell command in an indented block works, and so does every go or make command in the text.
+func TestBlocks_Shell(t *testing.T) {
 	t.Parallel()
-	var tried []string
+	places := make(map[string]string) // by command line
+	for _, page := range pages.Read(t, root) {
+		for _, span := range pages.Spans(page.Prose()) {
+			if strings.HasPrefix(span, "go ") || strings.HasPrefix(span, "make ") {
+				places[span] = page.Name
+			}
+		}
+	}
 	for _, block := range pages.Blocks(t, root, pages.Indented) {
 		for line := range strings.Lines(block.Text) {
 			if line = strings.TrimSpace(line); line != "" {
-				tried = append(tried, line)
-				if err := try(t, line); err != nil {
-					t.Errorf("%s:%d: %s: %v", block.Page, block.Line, line, err)
-				}
+				places[line] = fmt.Sprintf("%s:%d", block.Page, block.Line)
 			}
 		}
 	}
-	for _, page := range pages.Read(t, root) {
-		for _, span := range pages.Spans(page.Prose()) {
-			program, _, isCommand := strings.Cut(span, " ")
-			if !isCommand || program != "go" && program != "make" || slices.Contains(tried, span) {
-				continue
+	for line, place := range places {
+		t.Run(fmt.Sprintf("%.30s", line), func(t *testing.T) {
+			t.Parallel()
+			if err := runShell(t, line); err != nil {
+				t.Errorf("%s: %s: %v", place, line, err)
 			}
-			if err := try(t, span); err != nil {
-				t.Errorf("%s: `%s`: %v", page.Name, span, err)
-			}
-		}
+		})
 	}
 }
 
-// try tries a line of a shell's out, as far as it can without a network.
-func try(t *testing.T, line string) error {
+// runShell runs a command line, or the closest equivalent that is quick and needs no network.
+func runShell(t *testing.T, line string) error {
 	t.Helper()
 	words := strings.Fields(line)
 	program := strings.Join(words[:min(2, len(words))], " ")
-	wanted := "" // at the beginning of what it prints
+	wanted := "" // the prefix of the output
 	switch {
 	case words[0] == "make":
 		line = "make -n " + words[1]
@@ -109,7 +111,7 @@ func try(t *testing.T, line string) error {
 		wanted = strings.Trim(words[len(words)-1], `"`)
 		line = "go list " + wanted
 	case program == "go test" && len(words) > 2:
-		wanted = "Test" // one at least has that name
+		wanted = "Test" // at least one test matches
 		line = strings.Replace(line, " -run ", " -list ", 1)
 	case program == "go test":
 		wanted = "PASS"
@@ -118,7 +120,7 @@ func try(t *testing.T, line string) error {
 	case strings.HasPrefix(line, "REDLOCK_NODES="):
 		line += `; printf %s "$REDLOCK_NODES"`
 	case program != "go run" && program != "go doc":
-		return errors.New("no test tries it out")
+		return errors.New("runShell cannot check this kind of command")
 	}
 	shell := exec.CommandContext(t.Context(), "sh", "-c", line)
 	shell.Dir = root

@@ -42,3 +42,29 @@ func TestREADME_Contention(t *testing.T) {
 		}
 	}
 }
+
+// The README names the version of Go that go.mod requires and that the workflow tests.
+func TestREADME_GoVersion(t *testing.T) {
+	t.Parallel()
+	version := testedVersions(t, "Go")
+	for file, line := range map[string]string{
+		"go.mod":                   "\ngo " + version + ".",
+		".github/workflows/ci.yml": `go-version: "` + version + `"`,
+	} {
+		if !strings.Contains(readFile(t, file), line) {
+			t.Errorf("%s lacks %q", file, line)
+		}
+	}
+}
+
+// testedVersions returns the tested versions in a row of the README's compatibility table.
+func testedVersions(t *testing.T, label string) string {
+	t.Helper()
+	for _, row := range pages.Rows(t, root, "", "Tested") {
+		if row[0] == label || strings.HasPrefix(row[0], "["+label+"]") {
+			return row[1]
+		}
+	}
+	t.Fatalf("the compatibility table has no row %q", label)
+	return ""
+}

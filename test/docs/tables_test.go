@@ -1,7 +1,6 @@
 package docs_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"go/ast"
 	"go/parser"
@@ -12,19 +11,17 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
-	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// Every code span in the migration tables and in the guide's API overview must
-// compile. The variables that they use are declared here.
-
+// common declares the variables that the code in any column may use.
 const common = `
 	ctx context.Context, client *redis.Client, name, key, token, owner string, ttl, delay, timeout time.Duration,
 	n int, factor float64, pause func(int) time.Duration, err error, v any,
 	work func(context.Context, *redlock.Lock) error,
 `
 
-// declared are the names of each column, by the head of its table's.
+// declared has the additional variables of each column, by its heading.
 var declared = map[string]string{
 	"redsync": "pools []redsyncredis.Pool, rs *redsync.Redsync, mutex *redsync.Mutex, " +
 		"generate func() (string, error)",
@@ -62,7 +59,8 @@ var (
 )
 `
 
-func TestEveryCallInATableOfAGuideCompiles(t *testing.T) {
+// Every code span in the migration tables and in the guide's API overview compiles.
+func TestTables_Compile(t *testing.T) {
 	t.Parallel()
 	var functions []string
 	found := make(map[string]bool)
@@ -82,8 +80,8 @@ func TestEveryCallInATableOfAGuideCompiles(t *testing.T) {
 	compile(t, imports+strings.Join(functions, ""))
 }
 
-// function has each piece of code in a column as a statement, but for those of
-// otelredlock, which is another module.
+// function returns a function with one statement for each code span in a column, except for
+// those of otelredlock, which is another module.
 func function(t *testing.T, table pages.Table, column int) string {
 	t.Helper()
 	code := fmt.Sprintf("\nfunc _(%s\n%s) {\n", strings.TrimSpace(common), declared[table.Head[column]])
@@ -91,7 +89,7 @@ func function(t *testing.T, table pages.Table, column int) string {
 		for _, span := range pages.Spans(row[column]) {
 			e, err := parser.ParseExpr(span)
 			if err != nil {
-				t.Errorf("%s: `%s` is no expression: %v", table.Page, span, err)
+				t.Errorf("%s: `%s` is not an expression: %v", table.Page, span, err)
 			}
 			if _, call := e.(*ast.CallExpr); !call {
 				span = "_ = " + span
@@ -108,47 +106,8 @@ func function(t *testing.T, table pages.Table, column int) string {
 func compile(t *testing.T, code string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "cells.go")
-	if err := os.WriteFile(file, []byte(code), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(file, []byte(code), 0o600))
 	if out, err := exec.CommandContext(t.Context(), "go", "build", file).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s\n%s", err, out, code)
-	}
-}
-
-func TestAConnectionOfAioredlockIsTheNodeThatTheGuideSays(t *testing.T) {
-	t.Parallel()
-	fromPython := strings.NewReplacer("'", `"`, "(", "[", ")", "]", "True", "true")
-	for _, row := range pages.Rows(t, root, "aioredlock connection") {
-		there, here := pages.Spans(row[0])[0], oneNode(t, pages.Spans(row[1])[0])
-		if strings.Contains(there, "Sentinel(") {
-			continue // a call, and no literal
-		}
-		if got := oneNode(t, fromPython.Replace(there)); got != here {
-			t.Errorf("%s is %s, and not %s", there, got, here)
-		}
-	}
-}
-
-// oneNode reads one node as an element of a list in JSON, and says what it has.
-func oneNode(t *testing.T, text string) string {
-	t.Helper()
-	var cfg redlock.Config
-	if err := json.Unmarshal([]byte(`{"nodes": [`+text+`]}`), &cfg); err != nil {
-		t.Fatalf("%s: %v", text, err)
-	}
-	n := cfg.Nodes[0]
-	return fmt.Sprint(n, n.Username, n.Password, n.TLS)
-}
-
-func TestASettingOfAioredlockHasTheNameThatTheGuideSays(t *testing.T) {
-	t.Parallel()
-	for _, row := range pages.Rows(t, root, "aioredlock setting") {
-		for _, setting := range pages.Spans(row[1]) {
-			var cfg redlock.Config
-			if err := json.Unmarshal([]byte("{"+setting+"}"), &cfg); err != nil {
-				t.Errorf("%s: %v", setting, err)
-			}
-		}
 	}
 }

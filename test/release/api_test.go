@@ -1,6 +1,7 @@
 package release_test
 
 import (
+	"errors"
 	"flag"
 	"os"
 	"os/exec"
@@ -10,9 +11,8 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
 )
-
-const root = "../.."
 
 var update = flag.Bool("update", false, "write api.txt instead of comparing with it")
 
@@ -57,16 +57,31 @@ func TestAPI_Dependencies(t *testing.T) {
 		"github.com/redis/go-redis/v9", "github.com/cespare/xxhash/v2", "go.uber.org/atomic", "golang.org/x/sys",
 		"github.com/hashicorp/go-multierror", "github.com/hashicorp/errwrap",
 	}
-	list := exec.CommandContext(t.Context(), "go", "-C", root, "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", "./redlock")
-	out, err := list.Output()
-	require.NoError(t, err)
-	modules := slices.Compact(slices.Sorted(strings.FieldsSeq(string(out))))
+	out := shell{t: t, dir: root}.run("go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", "./redlock")
+	modules := slices.Compact(slices.Sorted(strings.FieldsSeq(out)))
 	if !slices.Contains(modules, "github.com/redis/go-redis/v9") {
 		t.Fatalf("go list = %q, want go-redis among them", modules)
 	}
 	for _, module := range modules {
 		if !slices.Contains(allowed, module) {
 			t.Errorf("importers link %s", module)
+		}
+	}
+}
+
+// Each sentinel error matches itself and the one that it refines, and no other.
+func TestAPI_ErrorsIs(t *testing.T) {
+	t.Parallel()
+	refines := map[error]error{
+		redlock.ErrTaken: nil, redlock.ErrAlreadyHeld: redlock.ErrTaken, redlock.ErrNoQuorum: nil,
+		redlock.ErrNotHeld: nil, redlock.ErrExpired: redlock.ErrNotHeld, redlock.ErrLost: redlock.ErrNotHeld,
+		redlock.ErrReleased: redlock.ErrNotHeld, redlock.ErrNoExpiry: nil, redlock.ErrClosed: nil,
+	}
+	for err, refined := range refines {
+		for target := range refines {
+			if want := err == target || refined == target; errors.Is(err, target) != want {
+				t.Errorf("errors.Is(%v, %v) = %t, want %t", err, target, !want, want)
+			}
 		}
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// What this package overlooks, no other test holds to the code.
-func TestNothingOfAPageIsOverlooked(t *testing.T) {
+// Every block, table, link, anchor and span is found. One that is missed would go unchecked.
+func TestPage_Parse(t *testing.T) {
 	p := Page{Name: "p", Text: "# The first\n" +
 		"See [a guide](docs/a.md#b) and `code`.\n\n" +
 		"    make test\n\n    make lint\n\n" +

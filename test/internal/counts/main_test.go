@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 const (
@@ -20,23 +22,23 @@ const (
 	emptyP   = `{"Action":"skip","Package":"p"}`
 )
 
-// A run that is counted wrongly looks green.
-func TestResultsAreCountedAndJudged(t *testing.T) {
+// A run and the total count each test once, and fail for a failure, or for a skip in strict mode.
+func TestRun_Verdict(t *testing.T) {
 	for name, c := range map[string]struct {
 		events string
 		strict bool
 		want   string
 		ok     bool
 	}{
-		"tests pass":                        {passA + passP, true, "m: 1 passed, 0 skipped, 0 failed", true},
-		"a parent is no test of its own":    {passAOne + passA + passP, true, "m: 1 passed, 0 skipped, 0 failed", true},
-		"a failure fails":                   {failAOne + failA + failP, false, "m: 0 passed, 0 skipped, 1 failed", false},
-		"a parent may fail by itself":       {passAOne + failA + failP, false, "m: 1 passed, 0 skipped, 1 failed", false},
-		"a package may fail by itself":      {panics + failP, false, "panic: oh\n", false},
-		"a skip is shown":                   {whySkipB + skipB + passP, false, "1 skipped: no server\n", true},
-		"a skip fails where strict":         {passA + skipB + passP, true, "m: 1 passed, 1 skipped, 0 failed", false},
-		"nothing at all fails where strict": {emptyP, true, "m: 0 passed, 0 skipped, 1 failed", false},
-		"the exit status is not swallowed":  {"", false, "m: 0 passed, 0 skipped, 1 failed", false},
+		"pass":                 {passA + passP, true, "m: 1 passed, 0 skipped, 0 failed", true},
+		"subtest":              {passAOne + passA + passP, true, "m: 1 passed, 0 skipped, 0 failed", true},
+		"failed subtest":       {failAOne + failA + failP, false, "m: 0 passed, 0 skipped, 1 failed", false},
+		"failed parent":        {passAOne + failA + failP, false, "m: 1 passed, 0 skipped, 1 failed", false},
+		"failed package":       {panics + failP, false, "panic: oh\n", false},
+		"skip":                 {whySkipB + skipB + passP, false, "1 skipped: no server\n", true},
+		"strict skip":          {passA + skipB + passP, true, "m: 1 passed, 1 skipped, 0 failed", false},
+		"strict without tests": {emptyP, true, "m: 0 passed, 0 skipped, 1 failed", false},
+		"exit status":          {"", false, "m: 0 passed, 0 skipped, 1 failed", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -45,18 +47,16 @@ func TestResultsAreCountedAndJudged(t *testing.T) {
 			if c.events == "" {
 				command = []string{"false"}
 			}
-			if err := os.WriteFile(events, []byte(strings.ReplaceAll(c.events, "}{", "}\n{")), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, os.WriteFile(events, []byte(strings.ReplaceAll(c.events, "}{", "}\n{")), 0o600))
 			var out strings.Builder
-			if ok, err := run("m", command, c.strict, results, &out); ok != c.ok || err != nil {
-				t.Errorf("ok %t, %v", ok, err)
-			}
-			if ok, err := total(results, &out); ok != c.ok || err != nil {
-				t.Errorf("in total: ok %t, %v", ok, err)
-			}
+			ok, err := run("m", command, c.strict, results, &out)
+			require.NoError(t, err)
+			require.Equal(t, "run", ok, c.ok)
+			ok, err = total(results, &out)
+			require.NoError(t, err)
+			require.Equal(t, "total", ok, c.ok)
 			if !strings.Contains(out.String(), c.want) {
-				t.Errorf("no %q in\n%s", c.want, &out)
+				t.Errorf("the output lacks %q:\n%s", c.want, &out)
 			}
 		})
 	}
@@ -66,14 +66,11 @@ func TestResultsAreCountedAndJudged(t *testing.T) {
 func TestTotal_LastLine(t *testing.T) {
 	results := filepath.Join(t.TempDir(), "results")
 	for _, r := range []result{{Passed: 5, Skipped: 1}, {Passed: 2, Failed: 1, Skipped: 3}} {
-		if err := r.keep(results); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, r.keep(results))
 	}
 	var out strings.Builder
-	if _, err := total(results, &out); err != nil {
-		t.Fatal(err)
-	}
+	_, err := total(results, &out)
+	require.NoError(t, err)
 	if want := "\n7 passed, 1 failed, 4 skipped\n"; !strings.HasSuffix(out.String(), want) {
 		t.Errorf("output %q does not end with %q", &out, want)
 	}

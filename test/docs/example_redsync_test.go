@@ -3,7 +3,6 @@ package docs_test
 import (
 	"context"
 	"log"
-	"testing"
 	"time"
 
 	"github.com/go-redsync/redsync/v4"
@@ -11,7 +10,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // TestMigration_Redsync sets these for the examples.
@@ -60,21 +58,5 @@ func Example_redsyncAfter() {
 	writeReport(lock.Context(ctx)) // canceled if the lock expires
 	if err := lock.Unlock(ctx); err != nil {
 		log.Println("release failed:", err)
-	}
-}
-
-// Both programs in the migration guide hold the same key during the work and then release it.
-func TestMigration_Redsync(t *testing.T) {
-	t.Parallel()
-	server := servers.Start(t, servers.Redis70, servers.Options{})
-	addr = server.Addr
-	for name, example := range map[string]func(){"before": Example_redsyncBefore, "after": Example_redsyncAfter} {
-		held := false
-		writeReport = func(ctx context.Context) { held = server.Client.Exists(ctx, "report").Val() == 1 }
-		example()
-		left, err := server.Client.Exists(t.Context(), "report").Result()
-		if !held || left != 0 || err != nil {
-			t.Errorf("%s: held during the work: %t, keys left: %d, error: %v", name, held, left, err)
-		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -188,9 +189,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) manager() *redlock.Manager {
 	b.t.Helper()
 	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(b.client)}})
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	require.NoError(b.t, err)
 	b.t.Cleanup(func() { _ = m.Close(context.Background()) })
 	return m
 }
@@ -250,12 +249,9 @@ func TestRetries_Contention(t *testing.T) {
 		before := b.failures(c.hold, func() lockFunc { return c.peer(b.client) })
 		shared := b.failures(c.hold, func() lockFunc { return c.via(m) })
 		separate := b.failures(c.hold, func() lockFunc { return c.via(b.manager()) })
-		t.Logf("failures: %d before, %d with one manager, %d with a manager each", before, shared, separate)
-		if before == 0 || before == requests {
-			t.Error("the peer must fail some requests, but not all")
-		}
+		require.Between(t, "the peer's failures", before, 1, requests-1)
 		if max(shared, separate) > before {
-			t.Error("more requests fail after the migration")
+			t.Errorf("failures = %d with one manager and %d with a manager each, want at most %d", shared, separate, before)
 		}
 	})
 }
@@ -290,9 +286,8 @@ func TestRetries_Rollout(t *testing.T) {
 		lastAttempt := waited - time.Since(*lastCommand.Load()) - rtt // redsync follows it with a release
 
 		time.AfterFunc(lastAttempt-rtt, func() { b.node.Do("DEL", key) })
-		if _, err := c.via(b.manager())(t.Context()); err != nil {
-			t.Error(err)
-		}
+		_, err := c.via(b.manager())(t.Context())
+		require.NoError(t, err)
 	})
 }
 
@@ -306,12 +301,8 @@ func TestRetries_Outage(t *testing.T) {
 			b.node.FailWith("*", "ERR broken")
 			time.AfterFunc(2*time.Second, func() { b.node.FailWith("*", "") })
 			unlock, err := lock(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := unlock(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
+			require.NoError(t, unlock(t.Context()))
 		}
 	})
 }
@@ -319,10 +310,8 @@ func TestRetries_Outage(t *testing.T) {
 // The tables of retries have no mapping that this file does not test.
 func TestRetries_Page(t *testing.T) {
 	t.Parallel()
-	source, err := os.ReadFile("retry_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
+	source, err := os.ReadFile("retries_test.go")
+	require.NoError(t, err)
 	for _, head := range []string{"redsync retries", "redislock retries"} {
 		for _, row := range pages.Rows(t, root, head) {
 			for _, span := range pages.Spans(row[1] + row[2]) {

@@ -1,4 +1,4 @@
-package install_test
+package release_test
 
 import (
 	"fmt"
@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // A shell runs programs in a directory, with additions to the environment.
@@ -75,8 +77,14 @@ func (s shell) try(program string, args ...string) (string, error) {
 func (s shell) run(program string, args ...string) string {
 	s.t.Helper()
 	out, err := s.try(program, args...)
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	require.NoError(s.t, err)
 	return out
+}
+
+// requireHistory requires that the checkout has the earlier commits.
+func requireHistory(t *testing.T) {
+	t.Helper()
+	if (shell{t: t, dir: root}).run("git", "rev-parse", "--is-shallow-repository") != "false" {
+		t.Fatal("this test needs the full history: run git fetch --unshallow")
+	}
 }

@@ -1,9 +1,6 @@
-// Package yaml_test reads and writes configurations with the two packages for YAML
-// that are most in use. The library imports neither.
-package yaml_test
+package docs_test
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -13,13 +10,15 @@ import (
 	goccy "github.com/goccy/go-yaml"
 	yamlv3 "gopkg.in/yaml.v3"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // secret is a part of every password here.
 const secret = "hush"
 
-// codec is a package for YAML.
+// A codec is one of the most widely used YAML packages. The library imports none of them.
 type codec struct {
 	unmarshal func([]byte, any) error
 	marshal   func(any) ([]byte, error)
@@ -33,8 +32,8 @@ var codecs = map[string]codec{
 	},
 }
 
-// each runs a test with each package.
-func each(t *testing.T, test func(t *testing.T, c codec)) {
+// forEachCodec runs a parallel test with each codec.
+func forEachCodec(t *testing.T, test func(t *testing.T, c codec)) {
 	t.Helper()
 	for name, c := range codecs {
 		t.Run(name, func(t *testing.T) {
@@ -44,7 +43,8 @@ func each(t *testing.T, test func(t *testing.T, c codec)) {
 	}
 }
 
-const good = `
+// yamlConfig has every documented form of a node.
+const yamlConfig = `
 nodes:
   - rediss://locker:hush@10.0.0.1          # a URI
   - [10.0.0.2, &port 6379]                 # a pair
@@ -76,18 +76,19 @@ owner: me
 renew_interval: 10s
 `
 
-var names = []string{
+// yamlNodes are the names of the nodes in yamlConfig.
+var yamlNodes = []string{
 	"10.0.0.1:6379", "10.0.0.2:6379", "[::1]:6380", "10.0.0.3:6381/1", "10.0.0.4:6379", "sentinel:locks",
 	"sentinel:others", "unix:/run/redis.sock", "10.0.0.9:6382",
 }
 
-func TestAConfigIsReadFromYAML(t *testing.T) {
-	each(t, func(t *testing.T, c codec) {
+// A Config is decoded from YAML, with every form of a node.
+func TestYAML_Unmarshal(t *testing.T) {
+	t.Parallel()
+	forEachCodec(t, func(t *testing.T, c codec) {
 		var cfg redlock.Config
-		if err := c.unmarshal([]byte(good), &cfg); err != nil {
-			t.Fatal(err)
-		}
-		wantNames(t, cfg.Nodes, names...)
+		require.NoError(t, c.unmarshal([]byte(yamlConfig), &cfg))
+		requireNodes(t, cfg.Nodes, yamlNodes...)
 		nodes := cfg.Nodes
 		cfg.Nodes = nil
 		want := redlock.Config{
@@ -95,31 +96,29 @@ func TestAConfigIsReadFromYAML(t *testing.T) {
 			RetryDelayMin: 50 * time.Millisecond, RetryDelayMax: 500 * time.Millisecond,
 			Margin: 5 * time.Millisecond, KeyPrefix: "lock:", Owner: "me", RenewInterval: 10 * time.Second,
 		}
-		if cfg.String() != want.String() {
-			t.Errorf("got %v, want %v", cfg, want)
-		}
-		if n := nodes[5]; !n.SentinelTLS || n.Password != secret || n.SentinelPassword != secret {
-			t.Error("the mapping has not given Sentinel's TLS and both passwords")
-		}
+		require.Equal(t, "the settings", cfg.String(), want.String())
+		require.Equal(t, "nodes[5].SentinelTLS", nodes[5].SentinelTLS, true)
+		require.Equal(t, "nodes[5].Password", nodes[5].Password, secret)
+		require.Equal(t, "nodes[5].SentinelPassword", nodes[5].SentinelPassword, secret)
 	})
 }
 
-func TestWhatALoaderHasReadIntoAnyIsTakenAsItIs(t *testing.T) {
-	each(t, func(t *testing.T, c codec) {
+// ParseNodes accepts the value that a configuration loader has decoded into an any.
+func TestYAML_ParseNodes(t *testing.T) {
+	t.Parallel()
+	forEachCodec(t, func(t *testing.T, c codec) {
 		var loaded map[string]any
-		if err := c.unmarshal([]byte(good), &loaded); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, c.unmarshal([]byte(yamlConfig), &loaded))
 		nodes, err := redlock.ParseNodes(loaded["nodes"])
-		if err != nil {
-			t.Fatal(err)
-		}
-		wantNames(t, nodes, names...)
+		require.NoError(t, err)
+		requireNodes(t, nodes, yamlNodes...)
 	})
 }
 
-func TestABadFileNamesTheSettingAndShowsNoPassword(t *testing.T) {
-	each(t, func(t *testing.T, c codec) {
+// The error for an invalid file names the setting and contains no password. The Config is unchanged.
+func TestYAML_Invalid(t *testing.T) {
+	t.Parallel()
+	forEachCodec(t, func(t *testing.T, c codec) {
 		for text, field := range map[string]string{
 			"nodes:\n  - redis://a\n  - {host: b, password: hush, colour: red}": "nodes[1].colour",
 			"nodes:\n  - redis://a\n  - redis://:hush@b:x":                      "nodes[1].port",
@@ -135,59 +134,51 @@ func TestABadFileNamesTheSettingAndShowsNoPassword(t *testing.T) {
 		} {
 			cfg := redlock.Config{Owner: "before"}
 			err := c.unmarshal([]byte(text), &cfg)
-			var config *redlock.ConfigError
-			if !errors.As(err, &config) || config.Field != field {
-				t.Errorf("%q: got %v, want a *ConfigError for %s", text, err, field)
-			}
+			requirelock.ConfigError(t, err, field)
 			if strings.Contains(fmt.Sprintf("%v %+v %#v", err, err, err), secret) {
 				t.Errorf("%q: the error shows the password: %v", text, err)
 			}
 			if cfg.Owner != "before" || cfg.Nodes != nil || cfg.TTL != 0 {
-				t.Errorf("%q: some of it was taken all the same: %v", text, cfg)
+				t.Errorf("%q: the Config was changed to %v", text, cfg)
 			}
 		}
 	})
 }
 
-func TestWhatWasWrittenIsReadAgainAndShowsNoPassword(t *testing.T) {
-	each(t, func(t *testing.T, c codec) {
+// An encoded Config contains no credentials, and decodes to the same settings and nodes.
+func TestYAML_RoundTrip(t *testing.T) {
+	t.Parallel()
+	forEachCodec(t, func(t *testing.T, c codec) {
 		type service struct {
 			Redlock redlock.Config
 			One     redlock.Node
 			At      *redlock.Node
 		}
 		var before, after service
-		if err := c.unmarshal([]byte(good), &before.Redlock); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, c.unmarshal([]byte(yamlConfig), &before.Redlock))
 		before.One, before.At = before.Redlock.Nodes[0], &before.Redlock.Nodes[3]
 		text, err := c.marshal(&before)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if strings.Contains(string(text), secret) || strings.Contains(string(text), "locker") {
-			t.Errorf("it shows a password or a user:\n%s", text)
+			t.Errorf("the YAML contains a password or a user:\n%s", text)
 		}
 		if err := c.unmarshal(text, &after); err != nil {
 			t.Fatalf("%v\n%s", err, text)
 		}
-		wantNames(t, append(after.Redlock.Nodes, after.One, *after.At), append(names, names[0], names[3])...)
-		if before.Redlock.String() != after.Redlock.String() {
-			t.Errorf("it was %v and is %v", before.Redlock, after.Redlock)
-		}
+		requireNodes(t, append(after.Redlock.Nodes, after.One, *after.At), append(yamlNodes, yamlNodes[0], yamlNodes[3])...)
+		require.Equal(t, "the decoded Config", after.Redlock.String(), before.Redlock.String())
 	})
 }
 
-func wantNames(t *testing.T, nodes []redlock.Node, names ...string) {
+func requireNodes(t *testing.T, nodes []redlock.Node, names ...string) {
 	t.Helper()
-	if got, want := fmt.Sprint(nodes), fmt.Sprint(names); got != want {
-		t.Errorf("got the nodes %s, want %s", got, want)
-	}
+	require.Equal(t, "the nodes", fmt.Sprint(nodes), fmt.Sprint(names))
 }
 
 // New warns if, and only if, a file leaves the host to the default.
-func TestNew_ImplicitHost(t *testing.T) {
-	each(t, func(t *testing.T, c codec) {
+func TestYAML_ImplicitHost(t *testing.T) {
+	t.Parallel()
+	forEachCodec(t, func(t *testing.T, c codec) {
 		for text, want := range map[string]bool{
 			"":                               true,
 			"ttl: 5s":                        true,
@@ -198,17 +189,11 @@ func TestNew_ImplicitHost(t *testing.T) {
 			"nodes: [[localhost, 7001]]":                      false,
 		} {
 			var cfg redlock.Config
-			if err := c.unmarshal([]byte(text), &cfg); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, c.unmarshal([]byte(text), &cfg))
 			var log strings.Builder
 			m, err := redlock.New(cfg, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := m.Close(t.Context()); err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
+			require.NoError(t, m.Close(t.Context()))
 			if strings.Contains(log.String(), "localhost is used") != want {
 				t.Errorf("%q: logged %q, want a warning: %v", text, log.String(), want)
 			}

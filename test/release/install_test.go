@@ -1,19 +1,17 @@
-// Package install_test releases the published modules in scratch repositories, and
-// installs them as a user would.
-package install_test
+package release_test
 
 import (
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 const (
 	rootModule = "github.com/redlock-go/redlock"
-	checkout   = "../.."
 
 	// oldCommit lacks API that gocronredlock needs. The changelog once called it 0.1.0.
 	oldCommit = "216a9f7"
@@ -22,11 +20,8 @@ const (
 // Every published module installs from a git URL and compiles, with and without tags.
 func TestInstall(t *testing.T) {
 	t.Parallel()
-	shallow, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--is-shallow-repository").Output()
-	if err != nil || strings.TrimSpace(string(shallow)) != "false" {
-		t.Skip("installing the modules requires git and a clone with full history")
-	}
-	dirs := strings.Fields(shell{t: t, dir: checkout}.run("make", "-s", "--no-print-directory", "published"))
+	requireHistory(t)
+	dirs := strings.Fields(shell{t: t, dir: root}.run("make", "-s", "--no-print-directory", "published"))
 	if len(dirs) < 2 {
 		t.Fatalf("published modules = %q, want the root module and nested ones", dirs)
 	}
@@ -103,17 +98,14 @@ func install(repo shell, dir string, existing ...string) string {
 func build(project shell, pkg string) {
 	t := project.t
 	t.Helper()
-	copies := filepath.Join(project.run("go", "env", "GOMODCACHE"), "copies")
-	if err := os.RemoveAll(copies); err != nil {
-		t.Fatal(err)
-	}
+	copies, err := stableDir("install")
+	require.NoError(t, err)
+	defer os.RemoveAll(copies)
 	modules := project.run("go", "list", "-m", "-f", "{{.Path}}={{.Dir}}", rootModule+"/...")
 	for line := range strings.SplitSeq(modules, "\n") {
 		module, downloaded, _ := strings.Cut(line, "=")
 		dir := filepath.Join(copies, strings.ReplaceAll(module, "/", "-"))
-		if err := os.CopyFS(dir, os.DirFS(downloaded)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.CopyFS(dir, os.DirFS(downloaded)))
 		project.run("go", "mod", "edit", "-replace", module+"="+dir)
 	}
 	project.with("GOMODCACHE="+goEnv(t, "GOMODCACHE")).run("go", "build", pkg)
@@ -124,19 +116,13 @@ func build(project shell, pkg string) {
 func snapshot(t *testing.T, cache string) shell {
 	t.Helper()
 	for _, dir := range []string{"cache/vcs", "cache/download/" + path.Dir(rootModule), path.Dir(rootModule)} {
-		if err := os.RemoveAll(filepath.Join(cache, dir)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.RemoveAll(filepath.Join(cache, dir)))
 	}
-	source, err := filepath.Abs(checkout)
-	if err != nil {
-		t.Fatal(err)
-	}
+	source, err := filepath.Abs(root)
+	require.NoError(t, err)
 	repo := newRepository(t, cache)
 	objects := repo.in(source).run("git", "rev-parse", "--path-format=absolute", "--git-path", "objects")
-	if err := os.WriteFile(filepath.Join(repo.dir, ".git/objects/info/alternates"), []byte(objects), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, os.WriteFile(filepath.Join(repo.dir, ".git/objects/info/alternates"), []byte(objects), 0o600))
 	repo.run("git", "fetch", "--update-head-ok", "--tags", source, "HEAD:refs/heads/main")
 	repo.run("git", "--work-tree", source, "add", "--all")
 	repo.run("git", "commit", "--allow-empty", "--message=Snapshot")

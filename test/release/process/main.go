@@ -1,5 +1,5 @@
-// Command process does with one lock what each line of its standard input says, and
-// answers with the lock's token or an error. It compiles with every version under test.
+// Command process executes the commands on its standard input with one lock, and
+// replies with the lock's token or an error. It compiles with every version under test.
 package main
 
 import (
@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -25,9 +26,10 @@ import (
 const long = time.Hour
 
 func main() {
-	given := flag.Bool("given", false, "give the locks a token")
-	forever := flag.Bool("forever", false, "take locks without expiry")
-	fenced := flag.Bool("fenced", false, "give the locks a fence")
+	logging.Disable()
+	given := flag.Bool("given", false, "use a caller-chosen token")
+	forever := flag.Bool("forever", false, "acquire locks without expiry")
+	fenced := flag.Bool("fenced", false, "acquire locks with a fencing token")
 	guard := flag.Duration("guard", 0, "the restart guard")
 	prefix := flag.String("hook", "", "use go-redis clients with a hook that adds this key prefix")
 	defaults := flag.Bool("defaults", false, "keep the default TTL, timeouts and delays")
@@ -78,11 +80,11 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 	var err error
 	var lock *redlock.Lock
 	for ctx, in := context.Background(), bufio.NewScanner(os.Stdin); in.Scan(); {
-		switch order, token, _ := strings.Cut(in.Text(), " "); order {
+		switch command, token, _ := strings.Cut(in.Text(), " "); command {
 		case "try":
 			lock, err = m.TryLock(ctx, resource, options...)
 		case "wait":
-			lock, err = m.Lock(ctx, resource, append(options, redlock.WithBackoff(pause))...)
+			lock, err = m.Lock(ctx, resource, append(options, redlock.WithBackoff(backoff))...)
 		case "loop":
 			loop(m, resource)
 		case "resume":
@@ -119,7 +121,7 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 	}
 }
 
-// loop acquires until the process is killed, and says when it has had 20 turns.
+// loop acquires until the process is killed, and reports when it has had 20 turns.
 func loop(m *redlock.Manager, resource string) {
 	for turns := 0; ; {
 		lock, err := m.Lock(context.Background(), resource)
@@ -135,9 +137,9 @@ func loop(m *redlock.Manager, resource string) {
 	}
 }
 
-// pause says when nothing but a release can wake the waiter: it subscribes to
-// releases in its first pause, and then asks once more, as it may have missed one.
-func pause(n int) time.Duration {
+// backoff reports when only a release can wake the waiter. The waiter subscribes during its first
+// backoff, and then retries once, because it may have missed a release.
+func backoff(n int) time.Duration {
 	if n == 2 {
 		fmt.Println("waiting")
 	}

@@ -1,7 +1,4 @@
-// Package contract_test holds what users rely on: the README's promises, and here
-// the methods that they put into interfaces of their own, for which no method may
-// get another signature. api.txt has all other names.
-package contract_test
+package release_test
 
 import (
 	"context"
@@ -9,6 +6,9 @@ import (
 
 	"github.com/redlock-go/redlock/redlock"
 )
+
+// Users put these methods into interfaces of their own, so no signature may change. Unlike
+// api.txt, this file is not updated by a flag.
 
 var _ interface {
 	Lock(ctx context.Context, resource string, opts ...redlock.LockOption) (*redlock.Lock, error)

@@ -1,0 +1,48 @@
+// Package docs_test checks that the manual, README.md and docs/*.md, is true. It compiles and runs
+// the code blocks, follows the links, and tries what the guides claim about ACLs, YAML files and
+// other lock libraries. A test belongs here if an edit of a page can fix its failure.
+//
+// To run one test, in test/:
+//
+//	go test ./docs -run TestReferences_Links
+//
+// With -tags full, the tests that need a server run on every supported version.
+package docs_test
+
+import (
+	"context"
+	"log"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/internal/servers"
+)
+
+// root is the top of the repository.
+const root = "../.."
+
+// nodeTimeout keeps a slow machine from looking like a failed node.
+const nodeTimeout = require.Deadline
+
+func TestMain(m *testing.M) {
+	logging.Disable()
+	m.Run()
+	if err := servers.Close(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// newManager returns a manager for real servers whose locks outlast the test.
+func newManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
+	t.Helper()
+	cfg.TTL = time.Minute
+	cfg.NodeTimeout = nodeTimeout
+	m, err := redlock.New(cfg)
+	require.NoError(t, err)
+	t.Cleanup(func() { m.Close(context.Background()) })
+	return m
+}

@@ -1,0 +1,109 @@
+package release_test
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/servers"
+)
+
+// guardVersions are the first and the latest released version with fencing tokens and the restart guard.
+var guardVersions = []string{withFences, withQueue}
+
+// Fencing tokens increase as a lock alternates between versions, and Resume preserves them.
+func TestRollout_Fence(t *testing.T) {
+	t.Parallel()
+	bothWays(t, guardVersions, func(t *testing.T, first, second string) {
+		three, nodes := startNodes(t)
+		args := []string{"-fenced", "-guard=2h", "job", nodes}
+		a, b := start(t, first, args...), start(t, second, args...)
+		a.expect("admit", "ok")
+		// Counters ahead of the clock make the order depend on the shared counters alone.
+		last := time.Now().Add(time.Hour).UnixMicro()
+		counters := map[string]any{}
+		for i := range 1024 {
+			counters[strconv.Itoa(i)] = last
+		}
+		for _, s := range three {
+			require.NoError(t, s.Client.HSet(t.Context(), "redlock:{fence}", counters).Err())
+		}
+		for range 4 {
+			token := a.acquire()
+			text := a.call("fence")
+			fence, err := strconv.ParseInt(text, 10, 64)
+			if err != nil || fence <= last {
+				t.Fatalf("fencing token %q follows %d", text, last)
+			}
+			last = fence
+			awaitKey(t, three, "job", 1)
+			a.expect("detach", token)
+			b.expect("resume "+token, token)
+			b.expect("fence", text)
+			b.expect("extend", token)
+			b.expect("unlock", token)
+			awaitKey(t, three, "job", 0)
+			a, b = b, a
+		}
+	})
+}
+
+// Nodes that one version admits serve the other, and a restart quarantines them for both.
+func TestRollout_GuardAdmit(t *testing.T) {
+	t.Parallel()
+	bothWays(t, guardVersions, func(t *testing.T, first, second string) {
+		three, nodes := startNodes(t)
+		args := []string{"-fenced", "-guard=2h", "job", nodes}
+		for range 2 {
+			for _, path := range []string{first, second, first} {
+				start(t, path, args...).requireQuarantine()
+			}
+			admitter := start(t, first, args...)
+			admitter.expect("admit", "ok")
+			share(t, start(t, second, args...), admitter)
+			for _, s := range three {
+				s.Restart(t)
+			}
+		}
+	})
+}
+
+// A quarantine that one version has waited out is over for the other version too.
+func TestRollout_GuardElapsed(t *testing.T) {
+	t.Parallel()
+	bothWays(t, guardVersions, func(t *testing.T, first, second string) {
+		node := servers.Start(t, servers.Default, servers.Options{}).URI()
+		waiter := start(t, first, "-guard=5s", "a", node)
+		waiter.requireQuarantine()
+		require.Eventually(t, func() error {
+			if reply := waiter.call("try"); !isToken(reply) {
+				return fmt.Errorf("try = %q, want a token", reply)
+			}
+			return nil
+		})
+		start(t, second, "-guard=5s", "b", node).acquire()
+	})
+}
+
+// The guard with which one version admitted a node limits the TTLs of the other.
+func TestRollout_GuardLimitsTTL(t *testing.T) {
+	t.Parallel()
+	bothWays(t, guardVersions, func(t *testing.T, first, second string) {
+		_, nodes := startNodes(t)
+		start(t, first, "-guard=1m", "job", nodes).expect("admit", "ok")
+		if got := start(t, second, "-guard=2h", "job", nodes).call("try"); !strings.HasPrefix(got, "no quorum") {
+			t.Errorf("try = %q, want no quorum", got)
+		}
+	})
+}
+
+func (p *process) requireQuarantine() {
+	p.t.Helper()
+	got := p.call("try")
+	if !strings.Contains(got, "kept out") && !strings.Contains(got, "quarantine") {
+		p.t.Fatalf("try = %q, want a quarantine", got)
+	}
+}
