@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -106,7 +107,7 @@ func (r *batchRig) requireBatch(want bool) {
 	r.t.Helper()
 	for i, node := range r.nodes {
 		if got := slices.ContainsFunc(node.Commands(), isBatch); got != want {
-			r.t.Errorf("node %d has executed a batch: %v", i, got)
+			r.t.Fatalf("node %d executed a batch: %v, want %v", i, got, want)
 		}
 	}
 }
@@ -120,12 +121,10 @@ func TestEachReleaseOfABatchHasItsOwnResult(t *testing.T) {
 		lost := map[int]error{3: redlock.ErrLost, 5: redlock.ErrLost, 7: redlock.ErrLost}
 		for i, err := range r.unlockAtOnce(locks) {
 			if !errors.Is(err, lost[i]) {
-				t.Errorf("lock %d: got %v", i, err)
+				t.Errorf("Unlock of lock %d = %v, want %v", i, err, lost[i])
 			}
 		}
-		if left := node.Keys(); !slices.Equal(left, []string{"3", "7", "redlock:{fence}"}) {
-			t.Errorf("%q are left", left)
-		}
+		require.Equal(t, "remaining keys", strings.Join(node.Keys(), " "), "3 7 redlock:{fence}")
 		r.requireBatch(true)
 	})
 }
@@ -137,9 +136,8 @@ func TestABatchWakesTheWaitersInEachNodesDatabase(t *testing.T) {
 		won := r.lockAsync(other, "9")
 		advance(rtt)
 		require.NoError(t, errors.Join(r.unlockAtOnce(locks)...))
-		if advance(rtt); len(won) == 0 {
-			t.Error("the waiter still sleeps")
-		}
+		advance(rtt)
+		require.Equal(t, "waiters with the lock", len(won), 1)
 		r.requireBatch(true)
 	})
 }
@@ -154,9 +152,7 @@ func TestNoCommandOvertakesAGatheredReleaseOfItsKey(t *testing.T) {
 			})[0]
 		}
 		err := unlockAnd(func(old *redlock.Lock) error { _, err := r.Resume(t.Context(), "a", old.Token()); return err })
-		if !errors.Is(err, redlock.ErrNotHeld) {
-			t.Fatalf("Resume got %v", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
 		require.NoError(t, unlockAnd(func(*redlock.Lock) error {
 			_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(1))
 			return err
@@ -177,7 +173,7 @@ func TestABatchThatFailsLeavesNoKey(t *testing.T) {
 			err := r.unlockAtOnce(locks)[0]
 			advance(5 * time.Second)
 			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("%q: got %v, and %q are left", reply, err, left)
+				t.Errorf("reply %q: Unlock = %v and the keys are %q, want ErrNoQuorum and none", reply, err, left)
 			}
 		})
 	}
@@ -209,7 +205,7 @@ func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
 			require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		}
 		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {
-			t.Error("the last releases came one by one")
+			t.Error("the last releases were sent one by one, want a batch")
 		}
 	})
 }
@@ -221,9 +217,7 @@ func TestCloseWaitsForAReleaseThatWasGatheredBehindAStalledWrite(t *testing.T) {
 		go r.Ping(t.Context()) // with that in flight the links' writers stall, and no call that Close waits for
 		synctest.Wait()
 		time.AfterFunc(time.Second/2, r.holdWrites())
-		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
 		require.NoError(t, r.Close(t.Context()))
 		r.requireKeys("a", 0)
 	})

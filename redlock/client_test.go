@@ -175,9 +175,8 @@ func TestClient_PrefixHook(t *testing.T) {
 			}
 			node.Set("app:job", "another process", time.Minute)
 		}
-		if _, err := m.TryLock(t.Context(), "job"); !errors.Is(err, redlock.ErrTaken) {
-			t.Errorf("TryLock = %v, want ErrTaken", err)
-		}
+		_, err := m.TryLock(t.Context(), "job")
+		require.ErrorIs(t, err, redlock.ErrTaken)
 	})
 }
 
@@ -245,9 +244,7 @@ func TestClient_PoolChangesServer(t *testing.T) {
 		pipeline.Ping(t.Context())
 		_, err := pipeline.Exec(t.Context())
 		require.NoError(t, err)
-		if err := lock.Extend(t.Context(), 0); err == nil {
-			t.Error("one server of three extended the lock")
-		}
+		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrNoQuorum)
 		moved.Store(false)
 		r.nodes[1].KillClients()
 	})

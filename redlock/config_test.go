@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -17,18 +19,16 @@ func TestDefaultsAreThoseOfTheDocumentation(t *testing.T) {
 	host, _ := os.Hostname()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		if lock.TTL() != 10*time.Second || lock.Remaining() != 9898*time.Millisecond {
-			t.Errorf("a lock is kept for %v and trusted for %v", lock.TTL(), lock.Remaining())
-		}
+		require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
+		require.Equal(t, "Remaining", lock.Remaining(), 9898*time.Millisecond)
 		state, err := r.Inspect(t.Context(), "a")
 		if want := fmt.Sprintf("%s:%d", host, os.Getpid()); err != nil || state.Owner != want {
 			t.Errorf("owner: got %q, want %q; %v", state.Owner, want, err)
 		}
 	})
 	m, err := redlock.New(redlock.Config{})
-	if err != nil || fmt.Sprint(m) != "redlock.Manager{localhost:6379}" {
-		t.Errorf("without nodes: got %v, %v", m, err)
-	}
+	require.NoError(t, err)
+	require.Equal(t, "manager without nodes", fmt.Sprint(m), "redlock.Manager{localhost:6379}")
 }
 
 func TestSettingsAreTakenUpToTheirBounds(t *testing.T) {
@@ -39,7 +39,7 @@ func TestSettingsAreTakenUpToTheirBounds(t *testing.T) {
 		{Owner: strings.Repeat("x", 256)}, {KeyPrefix: "redlock:"},
 	} {
 		if _, err := redlock.New(cfg); err != nil {
-			t.Errorf("%v: %v", cfg, err)
+			t.Errorf("New(%v) = %v, want nil", cfg, err)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func TestAnEvenNumberOfNodesIsWarnedAbout(t *testing.T) {
 		nodes := []redlock.Node{{Host: "a"}, {Host: "b"}, {Host: "c"}, {Host: "d"}, {Host: "e"}}[:n]
 		_, err := redlock.New(redlock.Config{Nodes: nodes}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		if err != nil || strings.Contains(log.String(), "odd number") != (n%2 == 0) {
-			t.Errorf("%d nodes: logged %q, %v", n, log.String(), err)
+			t.Errorf("New with %d nodes = %v and logged %q, want a warning only for an even number", n, err, &log)
 		}
 	}
 }
@@ -60,9 +60,8 @@ func requireJSON(t *testing.T, v any, want string) {
 	t.Helper()
 	var got, wanted any
 	encoded, err := json.Marshal(v)
-	if err = errors.Join(err, json.Unmarshal(encoded, &got), json.Unmarshal([]byte(want), &wanted)); err != nil {
-		t.Fatal(err)
-	}
+	err = errors.Join(err, json.Unmarshal(encoded, &got), json.Unmarshal([]byte(want), &wanted))
+	require.NoError(t, err)
 	if fmt.Sprint(got) != fmt.Sprint(wanted) { // package fmt sorts the keys
 		t.Errorf("got %s, want %s", encoded, want)
 	}
@@ -77,7 +76,7 @@ func TestAConfigIsReadFromJSONAndYAMLAndWrittenAsItWasRead(t *testing.T) {
 		fromYAML.UnmarshalYAML(func(to any) error { return json.Unmarshal([]byte(text), to) }))
 	yaml, _ := fromYAML.MarshalYAML()
 	if err != nil || !strings.Contains(fromYAML.String(), `"<billing>"`) {
-		t.Fatalf("got %v, %v", fromYAML, err)
+		t.Fatalf("decoded %v, %v; want the owner unescaped", fromYAML, err)
 	}
 	for _, written := range []any{fromJSON, json.RawMessage(fromYAML.String()), yaml} {
 		requireJSON(t, written, text)
@@ -93,21 +92,18 @@ func TestReadingAConfigChangesWhatItsKeysNameAndNothingWhereItFails(t *testing.T
 		{`{"ttl": null}`, `{"owner":"billing"}`},
 	} {
 		err := json.Unmarshal([]byte(c.given), &cfg)
-		if requireJSON(t, cfg, c.want); (err != nil) != strings.Contains(c.given, "true") {
-			t.Errorf("%s: got %v", c.given, err)
-		}
+		requireJSON(t, cfg, c.want)
+		require.Equal(t, "rejection of "+c.given, err != nil, strings.Contains(c.given, "true"))
 	}
 }
 
 func TestANodeOfTheCallersOwnStructIsRead(t *testing.T) {
 	var own struct{ N redlock.Node }
-	if err := json.Unmarshal([]byte(`{"N": "redis://:pw@a/1"}`), &own); err != nil || own.N.Password != "pw" {
-		t.Errorf("got %v, %v", own.N, err)
-	}
+	require.NoError(t, json.Unmarshal([]byte(`{"N": "redis://:pw@a/1"}`), &own))
+	require.Equal(t, "Password", own.N.Password, "pw")
 	err := own.N.UnmarshalYAML(func(into any) error { return json.Unmarshal([]byte(`["b", 0]`), into) })
-	if bad, ok := errors.AsType[*redlock.ConfigError](err); !ok || bad.Field != "node.port" || own.N.DB != 1 {
-		t.Errorf("got %v, and the node is %v", err, own.N)
-	}
+	requirelock.ConfigError(t, err, "node.port")
+	require.Equal(t, "DB after the error", own.N.DB, 1)
 }
 
 func TestNodesOfThisPackageCanBeMixedWithOtherForms(t *testing.T) {
@@ -115,29 +111,21 @@ func TestNodesOfThisPackageCanBeMixedWithOtherForms(t *testing.T) {
 	nodes, err := redlock.ParseNodes([]any{
 		redlock.Addr("a", 1), &redlock.Node{Host: "b"}, client, redlock.Client(client), "redis://d",
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	requireJSON(t, nodes,
 		`[{"host":"a","port":1},{"host":"b"},{"client":"c:1"},{"client":"c:1"},{"host":"d","port":6379}]`)
 	_, err = redlock.ParseNodes([]redlock.Node{redlock.Addr("a", 1), {}})
-	if bad, ok := errors.AsType[*redlock.ConfigError](err); !ok || bad.Field != "nodes[1].host" {
-		t.Errorf("got %v", err)
-	}
+	requirelock.ConfigError(t, err, "nodes[1].host")
 }
 
 func TestWhatIsWrittenOfAConfigReadsBackWithoutItsSecrets(t *testing.T) {
 	nodes, err := redlock.ParseNodes("rediss://u:secret99@a:1/2?timeout=1.5&client_name=x unix://:secret99@/b?db=1 " +
 		"redis://:secret99@c,d/5?master=m&sentinel_username=u&sentinel_password=secret99&sentinel_tls=1&replicas=1")
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	want := `{"nodes":[{"host":"a","port":1,"db":2,"tls":true,"timeout":"1.5s","client_name":"x"},` +
 		`{"socket":"/b","db":1},{"db":5,"sentinels":["c:26379","d:26379"],"master":"m","sentinel_tls":true,"replicas":1}]}`
 	requireJSON(t, redlock.Config{Nodes: nodes}, want)
 	var back redlock.Config
-	if err := json.Unmarshal([]byte(want), &back); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, json.Unmarshal([]byte(want), &back))
 	requireJSON(t, back, want)
 }

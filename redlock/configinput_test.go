@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -86,9 +87,7 @@ func TestParseNodes_TrailingComma(t *testing.T) {
 func TestParseNode_Failover(t *testing.T) {
 	const uri = "rediss://su:sp@a:1/2?addr=b:2&master_name=m&username=u&password=p&addr=c:3"
 	o, err := redis.ParseFailoverURL(uri)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	n, err := redlock.ParseNode(uri)
 	got := fmt.Sprintln(n.Sentinels, n.Master, n.DB, n.SentinelUsername, n.SentinelPassword, n.Username, n.Password)
 	want := fmt.Sprintln(o.SentinelAddrs, o.MasterName, o.DB,

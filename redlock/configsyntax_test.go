@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -79,9 +80,7 @@ func TestParseNodes_Punctuation(t *testing.T) {
 		{"10.0.0.1", "b"}, {"/a.sock", "/b.sock"}, {"redis+sentinel://a,b/m", "redis+cluster://c,d"},
 	} {
 		want, err := redlock.ParseNodes(pair)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		for _, format := range []string{
 			`"%s", "%s"`, `"%s","%s"`, `'%s' '%s'`, `"%s", '%s',`, "\"%s\"\r\n\"%s\"\r\n", `"%s", %s`, `%s, "%s"`,
 			`'"%s", "%s"'`, `""%s", "%s""`, `"%s, %s"`, `"%s,%s",`, `[%s, %s]`, `[%s,%s]`, `[ %s %s ]`, `"[%s, %s]"`,

@@ -24,12 +24,9 @@ func TestDo_ReleaseFailed(t *testing.T) {
 			return nil
 		})
 		neverRan := r.Do(t.Context(), "a", noWork)
-		if !errors.Is(ran, redlock.ErrNoQuorum) || !errors.Is(ran, redlock.ErrReleaseFailed) {
-			t.Errorf("after the work: got %v", ran)
-		}
-		if !errors.Is(neverRan, redlock.ErrNoQuorum) || errors.Is(neverRan, redlock.ErrReleaseFailed) {
-			t.Errorf("without the lock: got %v", neverRan)
-		}
+		require.ErrorIs(t, ran, redlock.ErrNoQuorum, redlock.ErrReleaseFailed)
+		require.ErrorIs(t, neverRan, redlock.ErrNoQuorum)
+		require.NotErrorIs(t, neverRan, redlock.ErrReleaseFailed)
 	})
 }
 
@@ -45,9 +42,7 @@ func TestDo_Nested(t *testing.T) {
 		var later sync.WaitGroup
 		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
 			for _, inner := range []context.Context{ctx, derive(ctx), r.mustLock(r.Manager, "b").Context(derive(ctx))} {
-				if err := r.Do(inner, "a", noWork); !errors.Is(err, redlock.ErrAlreadyHeld) {
-					t.Errorf("got %v, want ErrAlreadyHeld", err)
-				}
+				require.ErrorIs(t, r.Do(inner, "a", noWork), redlock.ErrAlreadyHeld)
 			}
 			for _, detached := range []context.Context{context.WithoutCancel(ctx), derive(context.WithoutCancel(ctx))} {
 				later.Go(func() {
@@ -72,7 +67,7 @@ func TestWithWait_Outage(t *testing.T) {
 		queued.Go(func() {
 			sleep(time.Millisecond)
 			if _, err := r.Lock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("without WithWait: got %v", err)
+				t.Errorf("Lock without WithWait = %v, want ErrNoQuorum", err)
 			}
 		})
 		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
@@ -108,9 +103,8 @@ func TestWithWait_Exhausted(t *testing.T) {
 			advance(time.Millisecond)
 		}
 		callers.Wait()
-		if _, err := r.Lock(t.Context(), "a", redlock.WithWait(0)); !errors.Is(err, row.want) {
-			t.Errorf("WithWait(0): got %v", err)
-		}
+		_, err := r.Lock(t.Context(), "a", redlock.WithWait(0))
+		require.ErrorIs(t, err, row.want)
 	})
 }
 
@@ -151,9 +145,8 @@ func TestDo_Fairness(t *testing.T) {
 					advance(110 * time.Millisecond)
 					before := turns.Load()
 					require.NoError(t, far.Do(withTimeout(t, 5*time.Second), "a", noWork))
-					if n := turns.Load() - before; n > maxTurns {
-						t.Errorf("%v away from %d callers: waited %d turns", distance, callers, n)
-					}
+					require.Between(t, fmt.Sprintf("turns waited %v away from %d callers", distance, callers), turns.Load()-before, 0, maxTurns)
+					requireAtLeast(t, "turns of the looping process", turns.Load(), 1)
 				}
 			})
 		}
@@ -167,8 +160,6 @@ func TestDo_PassiveSubscriber(t *testing.T) {
 		defer monitor.Close()
 		turns := loopDo(r, 1)
 		advance(10 * time.Second)
-		if n := turns.Load(); n < 400 {
-			t.Errorf("%d turns of a possible 500", n)
-		}
+		require.Between(t, "turns", turns.Load(), 400, 501)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // No call shows this, as a test can set no clock: it moves the monotonic reading of a
@@ -23,7 +24,7 @@ func TestALockIsOverWhenEitherClockSaysSo(t *testing.T) {
 			t.Fatal("a time.Time is not what it was: both of its clocks have moved, or none")
 		}
 		if before(now, until) || remaining(now, until) != 0 {
-			t.Errorf("%s, and the lock goes on", name)
+			t.Errorf("%s: the lock is still valid, want it expired", name)
 		}
 	}
 }
@@ -39,21 +40,15 @@ func TestALockWhoseTimerIsLateIsOverAllTheSame(t *testing.T) {
 		},
 	} {
 		m, err := New(Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		start := time.Now()
 		l := (&acquisition{m: m, opts: lockOptions{key: "a", ttl: time.Hour}}).newLock(start)
 		l.lease.until = start.Add(time.Hour)
-		if err := m.hold(l); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, m.hold(l))
 		l.lease.until = start
 		if err := ask(l); !errors.Is(err, ErrExpired) || l.lease.context().Err() == nil {
-			t.Errorf("%s: got %v, and Done is closed: %v", name, err, l.lease.context().Err() != nil)
+			t.Errorf("%s: error = %v and Done is closed: %v, want ErrExpired and true", name, err, l.lease.context().Err() != nil)
 		}
-		if err := m.Close(t.Context()); err != nil {
-			t.Error(err)
-		}
+		require.NoError(t, m.Close(t.Context()))
 	}
 }

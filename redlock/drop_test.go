@@ -1,7 +1,6 @@
 package redlock_test
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
 	"testing"
@@ -45,7 +44,7 @@ func countConnections(r *rig) (total int) {
 func requireDisconnected(r *rig) {
 	r.t.Helper()
 	if !collectUntil(func() bool { return countConnections(r) == 0 }) {
-		r.t.Errorf("%d connections remain", countConnections(r))
+		r.t.Fatalf("%d connections remain, want 0", countConnections(r))
 	}
 }
 
@@ -156,7 +155,7 @@ func TestFirstLock_Bytes(t *testing.T) {
 		}
 		t.Log(len(commands), "commands,", size, "bytes")
 		if size >= 1500 {
-			t.Errorf("it has sent %d bytes: %v", size, commands)
+			t.Errorf("the first lock sent %d bytes, want less than 1500: %v", size, commands)
 		}
 	})
 }
@@ -172,9 +171,7 @@ func TestDrop_ClosedClient(t *testing.T) {
 		client := r.newClient(redis.Options{})
 		lock := r.mustLock(newUnownedManager(r, onClient(client)), "a", opts...)
 		require.NoError(t, client.Close())
-		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
 		collectUntil(func() bool { return false })
 	})
 }

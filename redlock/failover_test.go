@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -23,7 +22,7 @@ func TestANodeBehindAFailoverAddressVotesWithWhicheverMasterIsThere(t *testing.T
 			lock := r.mustLock(r.Manager, "a")
 			r.requireKeys("a", 3)
 			if !r.nodes[at].Exists("a") {
-				t.Errorf("server %d is there, and does not vote", at)
+				t.Errorf("the address leads to server %d, which does not have the key", at)
 			}
 			r.mustUnlock(lock)
 			leadTo(leads, next)
@@ -44,9 +43,8 @@ func TestAServerThatBecomesAReplicaIsLeftAndItsAddressDialledAgain(t *testing.T)
 		advance(time.Second)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
-		if n := len(r.nodes[0].Conns()); n != 0 || !r.nodes[3].Exists("a") {
-			t.Errorf("%d connections to the replica are left, and the new master votes: %v", n, r.nodes[3].Exists("a"))
-		}
+		require.Equal(t, "connections to the replica", len(r.nodes[0].Conns()), 0)
+		require.Equal(t, "EXISTS a on the new master", r.nodes[3].Exists("a"), true)
 	})
 }
 
@@ -66,9 +64,7 @@ func TestALoadBalancerIsRefusedWhileItLeadsToSeveralMastersAndNotForGood(t *test
 		leadInTurn(leads, 0, 3)
 		r.nodes[0].KillClients()
 		advance(time.Second)
-		if _, ok := errors.AsType[*redlock.ConfigError](r.Ping(t.Context())); !ok {
-			t.Error("a load balancer votes")
-		}
+		require.ErrorAs[*redlock.ConfigError](t, r.Ping(t.Context()))
 		leadTo(leads, 3)
 		advance(10 * time.Second)
 		r.connect()
@@ -151,8 +147,6 @@ func TestBalancer_SharedClient(t *testing.T) {
 		for range 10 {
 			require.NoError(t, r.newManager(onClient(a.client)).Ping(t.Context()))
 		}
-		if n := a.dials.Load() - before; n > 0 {
-			t.Errorf("%d new connections", n)
-		}
+		require.Equal(t, "new connections", a.dials.Load()-before, 0)
 	})
 }

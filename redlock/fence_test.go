@@ -65,11 +65,9 @@ func TestEachHolderHasAHigherFenceThanAllBefore(t *testing.T) {
 					lock, err = r.Lock(t.Context(), "a", redlock.WithFence())
 				}
 				if err != nil {
-					t.Fatalf("seed %d: %v", seed, err)
+					t.Fatalf("seed %d: Lock = %v, want a lock", seed, err)
 				}
-				if lock.Fence() <= last {
-					t.Errorf("seed %d: %d follows %d", seed, lock.Fence(), last)
-				}
+				requireFenceAfter(t, lock, last)
 				last = lock.Fence()
 				if rng.IntN(3) > 0 {
 					_ = lock.Unlock(t.Context())
@@ -89,9 +87,7 @@ func TestTheNextHolderHasAHigherFenceWhicheverMajorityHeHas(t *testing.T) {
 		first := r.mustLock(r.Manager, "a", redlock.WithFence())
 		r.mustUnlock(first)
 		r.nodes[0].Kill()
-		if second := r.mustLock(r.Manager, "a", redlock.WithFence()); second.Fence() <= first.Fence() {
-			t.Errorf("%d follows %d", second.Fence(), first.Fence())
-		}
+		requireFenceAfter(t, r.mustLock(r.Manager, "a", redlock.WithFence()), first.Fence())
 	})
 }
 
@@ -109,9 +105,8 @@ func TestAFenceStaysWithItsLock(t *testing.T) {
 		}
 		require.NoError(t, lock.Detach())
 		resumed, err := r.Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
-		if err != nil || resumed.Fence() != fence {
-			t.Fatalf("got %v, %v", resumed, err)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "Fence after Resume", resumed.Fence(), fence)
 		r.mustUnlock(resumed)
 		r.requireKeys("a", 0)
 	})
@@ -144,9 +139,8 @@ func TestALockIsResumedWithItsFenceWhicheverNodesAreLeft(t *testing.T) {
 		advance(time.Second)
 		resumed, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
 		require.NoError(t, err)
-		if resumed.Fence() != lock.Fence() {
-			t.Errorf("it had %d, and has %d", lock.Fence(), resumed.Fence())
-		}
+		requireFenceAfter(t, lock, 0)
+		require.Equal(t, "Fence after Resume", resumed.Fence(), lock.Fence())
 	})
 }
 
@@ -157,9 +151,7 @@ func TestATokenThatIsUsedAgainHasAHigherFence(t *testing.T) {
 		_, err := r.newManager(redlock.Config{}).TryLock(t.Context(), "a", opts...)
 		require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
 		r.mustUnlock(first)
-		if second := r.mustLock(r.Manager, "a", opts...); second.Fence() <= first.Fence() {
-			t.Errorf("%d follows %d", second.Fence(), first.Fence())
-		}
+		requireFenceAfter(t, r.mustLock(r.Manager, "a", opts...), first.Fence())
 	})
 }
 
@@ -169,9 +161,8 @@ func TestLocksWithAndWithoutAFenceExcludeEachOther(t *testing.T) {
 		for _, opts := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
 			lock := r.mustLock(r.Manager, "a", opts...)
 			for _, tried := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
-				if _, err := other.TryLock(t.Context(), "a", tried...); !errors.Is(err, redlock.ErrTaken) {
-					t.Errorf("got %v", err)
-				}
+				_, err := other.TryLock(t.Context(), "a", tried...)
+				require.ErrorIs(t, err, redlock.ErrTaken)
 			}
 			r.mustUnlock(lock)
 		}
@@ -186,9 +177,9 @@ func TestThousandsOfResourcesShareTheCountersOfANode(t *testing.T) {
 		}
 		var keys, counters int
 		_, err := fmt.Sscanf(r.nodes[0].Do("DBSIZE")+r.nodes[0].Do("HLEN", "redlock:{fence}"), ":%d\r\n:%d", &keys, &counters)
-		if err != nil || keys != 1 || counters > 1024 {
-			t.Errorf("%d keys and %d counters are left; %v", keys, counters, err)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "keys", keys, 1)
+		require.Between(t, "counters", counters, 1, 1024)
 	})
 }
 
@@ -211,7 +202,7 @@ func TestAResourceThatChecksTheFenceIsNeverWrittenByAPausedHolder(t *testing.T) 
 					for range 10 {
 						lock, err := m.Lock(t.Context(), "a", redlock.WithFence())
 						if err != nil {
-							t.Error(err)
+							t.Errorf("Lock = %v, want a lock", err)
 							return
 						}
 						if rng.IntN(3) == 0 {
@@ -232,7 +223,7 @@ func TestAResourceThatChecksTheFenceIsNeverWrittenByAPausedHolder(t *testing.T) 
 			}
 			work.Wait()
 			if !slices.IsSorted(order) {
-				t.Errorf("seed %d: accepted were %d", seed, order)
+				t.Errorf("seed %d: the resource accepted the fencing tokens %d, want them in order", seed, order)
 			}
 		})
 	}
@@ -270,7 +261,7 @@ func TestANodeThatHasForgottenALockGivesItToNobodyBeforeItsEnd(t *testing.T) {
 				for lock.Valid() {
 					_, _ = r.TryLock(t.Context(), "b") // it may admit the node, and must not
 					if got, err := other.TryLock(t.Context(), "a"); err == nil {
-						t.Fatalf("another one has it: %v", got)
+						t.Fatalf("TryLock = %v while the first holder is valid, want an error", got)
 					}
 					advance(time.Second)
 				}
@@ -291,9 +282,8 @@ func TestWithoutTheGuardANodeThatForgetsCanGiveAHeldLockAway(t *testing.T) {
 		r.nodes[0].StartEmpty()
 		r.nodes[2].Start()
 		advance(time.Second)
-		if r.mustLock(r.newManager(redlock.Config{}), "a"); !lock.Valid() {
-			t.Error("the first holder has lost it in time")
-		}
+		r.mustLock(r.newManager(redlock.Config{}), "a")
+		require.Equal(t, "Valid", lock.Valid(), true)
 	})
 }
 
@@ -306,11 +296,10 @@ func TestANewDeploymentWaitsForTheGuardOnceOrIsAdmitted(t *testing.T) {
 		_ = r.Ping(t.Context())
 		advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
-		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(err.Error(), "quarantined until 2000-01-01") {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "quarantined until 2000-01-01")
 		if !strings.Contains(log.String(), "redlock: node is quarantined until ") || down != 3 {
-			t.Errorf("%d hooks were called, and logged was %s", down, log.String())
+			t.Errorf("NodeDown was called %d times, want 3 and a warning about the quarantine in:\n%s", down, &log)
 		}
 		require.NoError(t, r.Admit(t.Context()))
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
@@ -321,9 +310,9 @@ func TestANewDeploymentWaitsForTheGuardOnceOrIsAdmitted(t *testing.T) {
 		for errors.Is(err, redlock.ErrNoQuorum) {
 			lock, err = r.Lock(withTimeout(t, time.Hour), "a")
 		}
-		if waited := time.Since(begun); err != nil || waited < time.Minute || waited > 63*time.Second {
-			t.Fatalf("after %v: %v", waited, err)
-		}
+		waited := time.Since(begun)
+		require.NoError(t, err)
+		require.Between(t, "elapsed time", waited, time.Minute, 63*time.Second)
 		r.mustUnlock(lock)
 		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.Start() }) // a planned restart, with the data
 		require.NoError(t, r.Admit(t.Context()))
@@ -362,9 +351,8 @@ func TestAFenceThatTooFewNodesAgreeOnIsAnErrorThatCanBeRead(t *testing.T) {
 			return a
 		})
 		_, err := r.TryLock(t.Context(), "a", redlock.WithFence())
-		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(err.Error(), "(1 yes, 1 no, 1 failed of 3 nodes)") {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "(1 yes, 1 no, 1 failed of 3 nodes)")
 	})
 }
 
@@ -380,9 +368,7 @@ func TestFence_SlowCallerAfterRestart(t *testing.T) {
 		advance(100 * time.Millisecond)
 		each(r.nodes, (*fakeredis.Node).StartEmpty)
 		each(slow.paths, func(path *fakeredis.Path) { path.Stall(false) })
-		if next := <-won; next.Fence() <= previous.Fence() {
-			t.Errorf("the fencing token %d follows %d", next.Fence(), previous.Fence())
-		}
+		requireFenceAfter(t, <-won, previous.Fence())
 	})
 }
 
@@ -391,5 +377,13 @@ func advanceFences(node *fakeredis.Node, d time.Duration) {
 	ahead := strconv.FormatInt(time.Now().Add(d).UnixMicro(), 10)
 	for counter := range 1024 {
 		node.Do("HSET", "redlock:{fence}", strconv.Itoa(counter), ahead)
+	}
+}
+
+// requireFenceAfter requires that the fencing token of lock is greater than previous.
+func requireFenceAfter(t *testing.T, lock *redlock.Lock, previous uint64) {
+	t.Helper()
+	if lock.Fence() <= previous {
+		t.Fatalf("Fence = %d, want more than %d", lock.Fence(), previous)
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -150,7 +151,7 @@ func written(t *testing.T, section string, read func(text string) error) (all []
 		}
 	}
 	if len(all) == 0 {
-		t.Errorf("%s has no section %q", errorsGolden, section)
+		t.Fatalf("%s has no section %q", errorsGolden, section)
 	}
 	return all
 }
@@ -328,8 +329,6 @@ var argumentErrors = []told{
 func fileText(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	return string(text)
 }

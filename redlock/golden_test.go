@@ -41,7 +41,7 @@ func TestTheTextOfEveryErrorOfACallIsThatOfTheGoldenFile(t *testing.T) {
 			syscall.ECONNREFUSED.Error(), "connection refused", syscall.ECONNRESET.Error(), "connection reset by peer",
 		).Replace(err.Error())
 		if strings.ContainsAny(text, "\n\r\t") || strings.Count(text, "redlock: ") != 1 {
-			t.Errorf("%s: %q is no line of the library's", c.what, text)
+			t.Errorf("%s: error = %q, want one line with one \"redlock: \"", c.what, text)
 		}
 		golden += fmt.Sprintf("\n%s\n\t%s\n", c.what, text)
 		if names := matched(err); len(names) > 0 {
@@ -55,14 +55,10 @@ func TestTheTextOfEveryErrorOfACallIsThatOfTheGoldenFile(t *testing.T) {
 func compareWithGolden(t *testing.T, file, got string, update bool) {
 	t.Helper()
 	if update {
-		if err := os.WriteFile(file, []byte(got), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, os.WriteFile(file, []byte(got), 0o600))
 	}
 	golden, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	want := strings.Split(strings.ReplaceAll(string(golden), "\r\n", "\n"), "\n")
 	for i, line := range strings.Split(got, "\n") {
 		if i >= len(want) || line != want[i] {
@@ -130,9 +126,7 @@ func holdElsewhere(r *rig, opts ...redlock.LockOption) {
 // forceUnlockReport takes "report" away from whoever holds it.
 func forceUnlockReport(r *rig) {
 	r.t.Helper()
-	if err := r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "report"); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "report"))
 }
 
 // killNodes ends nodes, and returns when that is known.

@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -18,9 +19,8 @@ func guardOf(guard time.Duration, prefix string) redlock.Config {
 
 func requireNoQuorum(r *rig, m *redlock.Manager) {
 	r.t.Helper()
-	if lock, err := m.TryLock(r.t.Context(), "probe"); !errors.Is(err, redlock.ErrNoQuorum) {
-		r.t.Errorf("got %v, %v, want ErrNoQuorum", lock, err)
-	}
+	_, err := m.TryLock(r.t.Context(), "probe")
+	require.ErrorIs(r.t, err, redlock.ErrNoQuorum)
 }
 
 // The quarantine begins with the restart, also while a manager on the application's clients is idle.
@@ -50,9 +50,7 @@ func TestGuard_Limiter(t *testing.T) {
 		require.NoError(t, r.newManager(cfg).Admit(t.Context()))
 		before := r.commandCount()
 		advance(time.Minute)
-		if sent := r.nodes[0].Commands()[before:]; len(sent) > 0 {
-			t.Errorf("an idle manager sent %d commands", len(sent))
-		}
+		require.Equal(t, "commands of an idle manager", r.commandCount()-before, 0)
 	})
 }
 
@@ -153,9 +151,7 @@ func TestFence_LateGrant(t *testing.T) {
 			state, err := other.Inspect(t.Context(), "a")
 			require.NoError(t, err)
 			resumed, err := other.Resume(t.Context(), "a", lock.Token())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if state.Fence != lock.Fence() || resumed.Fence() != lock.Fence() {
 				t.Errorf("Inspect reports %d and Resume %d, want %d", state.Fence, resumed.Fence(), lock.Fence())
 			}
@@ -234,8 +230,8 @@ func TestAdmit_ClientHangs(t *testing.T) {
 		cfg.Nodes = []redlock.Node{redlock.Client(r.newClient(redis.Options{}))}
 		r.nodes[0].Pause()
 		start := time.Now()
-		if err := r.newManager(cfg).Admit(withTimeout(t, time.Second)); err == nil || time.Since(start) > time.Second {
-			t.Errorf("got %v after %v", err, time.Since(start))
-		}
+		err := r.newManager(cfg).Admit(withTimeout(t, time.Second))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -17,18 +18,14 @@ func resumeElsewhere(r *rig, lock *redlock.Lock) (successor *redlock.Lock) {
 	r.t.Helper()
 	m := r.newManager(redlock.Config{TTL: 2 * time.Second})
 	successor, err := m.Resume(r.t.Context(), "a", lock.Token(), redlock.WithAutoRenew())
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	return successor
 }
 
 func requireStaysHeld(r *rig, holder *redlock.Lock) {
 	r.t.Helper()
 	advance(10 * time.Second)
-	if err := holder.Err(); err != nil {
-		r.t.Errorf("the new holder got %v", err)
-	}
+	require.NoError(r.t, holder.Err())
 	r.requireKeys("a", len(r.nodes))
 }
 
@@ -43,9 +40,7 @@ func TestALockWhoseTimeIsOverIsNeverReleasedByItsOldHolder(t *testing.T) {
 				old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
 				successor := resumeElsewhere(r, old)
 				advance(3 * time.Second)
-				if err := release(r, old); !errors.Is(err, redlock.ErrExpired) {
-					t.Errorf("got %v", err)
-				}
+				require.ErrorIs(t, release(r, old), redlock.ErrExpired)
 				requireStaysHeld(r, successor)
 			})
 		})
@@ -61,13 +56,10 @@ func TestDetachEndsALockHereAndLeavesItToWhoeverGoesOnWithItsToken(t *testing.T)
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				lock := r.mustLock(r.Manager, "a", opts...)
 				require.NoError(t, lock.Detach())
-				if !errors.Is(lock.Err(), redlock.ErrReleased) || lock.Valid() || len(r.Held()) > 0 {
-					t.Errorf("it goes on here: %v", lock.Err())
-				}
+				requirelock.Ended(t, lock, redlock.ErrReleased)
+				require.Equal(t, "len(Held)", len(r.Held()), 0)
 				successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 				require.NoError(t, r.Close(t.Context()))
 				advance(time.Second)
 				r.requireKeys("a", 3)
@@ -118,12 +110,9 @@ func TestAServerThatGoesOnAndFindsUsOnANewConnectionKeepsNoKeyAndDeletesNoLock(t
 				}
 				first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
 				each(r.nodes[:2], (*fakeredis.Node).Pause)
-				if err := first.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Errorf("got %v", err)
-				}
-				if _, err := r.TryLock(t.Context(), "b", redlock.WithTTL(time.Minute)); !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Errorf("got %v", err)
-				}
+				require.ErrorIs(t, first.Unlock(t.Context()), redlock.ErrNoQuorum)
+				_, err := r.TryLock(t.Context(), "b", redlock.WithTTL(time.Minute))
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				advance(5 * time.Second) // the connections have been given up
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
 				advance(time.Second)
@@ -174,9 +163,7 @@ func TestCloseReleasesNoLockWhoseTimeIsOverAlsoWhereItsTimerIsLate(t *testing.T)
 			successor := resumeElsewhere(r, old)
 			sleep(time.Until(old.Until())) // its timer is due at this moment, too
 			require.NoError(t, r.Close(t.Context()))
-			if err := old.Err(); !errors.Is(err, redlock.ErrExpired) {
-				t.Errorf("got %v", err)
-			}
+			require.ErrorIs(t, old.Err(), redlock.ErrExpired)
 			r.requireKeys("a", 3)
 			require.NoError(t, successor.Err())
 		})
@@ -226,9 +213,7 @@ func TestDetach_NoExpirySlowNode(t *testing.T) {
 		r.connect()
 		r.nodes[2].SetDelay(rtt/2, rtt/2)
 		lock, err := r.TryLock(t.Context(), "a", redlock.WithNoExpiry())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		require.NoError(t, lock.Detach())
 		advance(time.Minute)
 		r.requireKeys("a", 3)

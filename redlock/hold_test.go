@@ -17,6 +17,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -31,14 +32,11 @@ func TestExtendKeepsTheLockForItsTTLFromNow(t *testing.T) {
 		require.NoError(t, lock.Extend(t.Context(), time.Minute))
 		synctest.Wait()
 		each(r.nodes, func(node *fakeredis.Node) {
-			if left := node.PTTL("a"); left != time.Minute || lock.TTL() != 10*time.Second {
-				t.Errorf("a node keeps it for %v, and its TTL is %v", left, lock.TTL())
-			}
+			require.Equal(t, "PTTL", node.PTTL("a"), time.Minute)
+			require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
 		})
 		advance(lock.Remaining())
-		if err := lock.Err(); !errors.Is(err, redlock.ErrExpired) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 	})
 }
 
@@ -46,25 +44,18 @@ func TestExtendNeverShortensAlsoWhereItIsDeliveredLate(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		until := lock.Until()
-		if err := lock.Extend(t.Context(), time.Second); err != nil || !lock.Until().Equal(until) {
-			t.Errorf("got %v, until %v", err, lock.Until())
-		}
+		require.NoError(t, lock.Extend(t.Context(), time.Second))
+		require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
 		late := make(chan struct{})
 		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Until: late}))
-		if err := lock.Extend(t.Context(), 20*time.Second); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Extend(t.Context(), 20*time.Second), redlock.ErrNoQuorum)
 		r.nodes[0].OnCommand(nil)
 		successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		require.NoError(t, successor.Extend(t.Context(), time.Minute))
 		close(late)
 		synctest.Wait()
-		if left := r.nodes[0].PTTL("a"); left < 59*time.Second {
-			t.Errorf("the node keeps the key for %v", left)
-		}
+		require.Between(t, "PTTL", r.nodes[0].PTTL("a"), 59*time.Second, time.Minute)
 	})
 }
 
@@ -77,13 +68,10 @@ func TestExtendOfALockThatIsOverIsRefusedWithoutAskingAnybody(t *testing.T) {
 		start := time.Now()
 		_, asked := expired.IsHeld(t.Context())
 		for _, err := range []error{expired.Extend(t.Context(), 0), expired.ExtendBy(t.Context(), 1), asked} {
-			if !errors.Is(err, redlock.ErrExpired) {
-				t.Errorf("got %v", err)
-			}
+			require.ErrorIs(t, err, redlock.ErrExpired)
 		}
-		if err := released.Extend(t.Context(), 0); !errors.Is(err, redlock.ErrReleased) || time.Since(start) > 0 {
-			t.Errorf("got %v after %v", err, time.Since(start))
-		}
+		require.ErrorIs(t, released.Extend(t.Context(), 0), redlock.ErrReleased)
+		require.Equal(t, "elapsed time", time.Since(start), 0)
 	})
 }
 
@@ -95,15 +83,13 @@ func TestAnExtendThatIsAnsweredAfterTheEndRevivesNothing(t *testing.T) {
 		end := lock.Until()
 		err := lock.Extend(t.Context(), time.Minute)
 		if !errors.Is(err, redlock.ErrNoQuorum) && !errors.Is(err, redlock.ErrExpired) {
-			t.Errorf("got %v", err)
+			t.Errorf("Extend = %v, want ErrNoQuorum or ErrExpired", err)
 		}
 		if late := time.Since(end); late > 0 {
-			t.Errorf("it returned %v after the end", late)
+			t.Errorf("Extend returned %v after the lock expired, want no later", late)
 		}
 		advance(time.Second)
-		if lock.Valid() {
-			t.Error("the lock lives again")
-		}
+		require.Equal(t, "Valid", lock.Valid(), false)
 	})
 }
 
@@ -113,15 +99,11 @@ func TestAnExtendWithoutAQuorumChangesNothing(t *testing.T) {
 		until := lock.Until()
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
 		r.nodes[2].FlushAll()
-		if err := lock.Extend(t.Context(), time.Minute); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
-		if !lock.Until().Equal(until) || !lock.Valid() {
-			t.Error("the lock has changed")
-		}
-		if synctest.Wait(); r.nodes[2].Exists("a") {
-			t.Error("a node has the key again, and no majority has confirmed the lock")
-		}
+		require.ErrorIs(t, lock.Extend(t.Context(), time.Minute), redlock.ErrNoQuorum)
+		require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
+		require.NoError(t, lock.Err())
+		synctest.Wait()
+		require.Equal(t, "EXISTS a on node 2", r.nodes[2].Exists("a"), false)
 	})
 }
 
@@ -132,22 +114,18 @@ func TestAMajorityThatSaysNotOursEndsTheLockAndGetsNoKeyBack(t *testing.T) {
 	}, func(t *testing.T, r *rig, ask func(*redlock.Lock, context.Context) error) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].Set("a", "thief", 0)
-		if err := ask(lock, t.Context()); err != nil {
-			t.Errorf("a minority ended it: %v", err)
-		}
+		require.NoError(t, ask(lock, t.Context()))
 		r.nodes[1].FlushAll()
-		if err := ask(lock, t.Context()); !errors.Is(err, redlock.ErrLost) || !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, ask(lock, t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
 		select {
 		case <-lock.Done():
 		default:
 			t.Error("Done is open")
 		}
 		synctest.Wait()
-		if lock.Err() != redlock.ErrLost || r.nodes[0].Get("a") != "thief" || r.nodes[1].Exists("a") {
-			t.Errorf("got %v, or a key has come back", lock.Err())
-		}
+		require.Equal(t, "Err", lock.Err(), redlock.ErrLost)
+		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "thief")
+		require.Equal(t, "EXISTS a on node 1", r.nodes[1].Exists("a"), false)
 	})
 }
 
@@ -162,9 +140,7 @@ func TestExtendByAddsToWhatIsLeft(t *testing.T) {
 			t.Errorf("%v is left, want %v", got, want)
 		}
 		for _, d := range []time.Duration{0, -1} {
-			if err := lock.ExtendBy(t.Context(), d); !errors.As(err, new(*redlock.ConfigError)) {
-				t.Errorf("ExtendBy(%v): got %v", d, err)
-			}
+			requirelock.ConfigError(t, lock.ExtendBy(t.Context(), d), "d")
 		}
 	})
 }
@@ -178,13 +154,12 @@ func TestMaxHoldCapsALockHoweverItIsExtended(t *testing.T) {
 		for range 3 {
 			advance(4 * time.Second)
 			if err := lock.Extend(t.Context(), 0); opts == nil && err != nil {
-				t.Fatal(err)
+				t.Fatalf("Extend = %v, want nil", err)
 			}
 		}
 		<-lock.Done()
-		if held := time.Since(start); held != 15*time.Second || !errors.Is(lock.Err(), redlock.ErrExpired) {
-			t.Errorf("%v after %v", lock.Err(), held)
-		}
+		require.Equal(t, "time held", time.Since(start), 15*time.Second)
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 	})
 }
 
@@ -202,9 +177,7 @@ func TestExtendsOfOneLockRunOneAfterTheOther(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if took := time.Since(start); took != 50*time.Millisecond {
-			t.Errorf("five took %v", took)
-		}
+		require.Equal(t, "elapsed time", time.Since(start), 50*time.Millisecond)
 	})
 }
 
@@ -244,15 +217,12 @@ func TestARenewalThatFailsIsRepeatedUntilTheLockEnds(t *testing.T) {
 		advance(lock.Remaining() - 200*time.Millisecond)
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "") })
 		advance(200 * time.Millisecond)
-		if err := lock.Err(); err != nil {
-			t.Fatalf("no renewal came in time: %v", err)
-		}
+		require.NoError(t, lock.Err())
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
 		until := lock.Until()
 		<-lock.Done()
-		if now := time.Now(); !now.Equal(until) || !errors.Is(lock.Err(), redlock.ErrExpired) {
-			t.Errorf("%v, %v after its end", lock.Err(), now.Sub(until))
-		}
+		require.Equal(t, "delay of Done after Until", time.Since(until), 0)
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 	})
 }
 
@@ -274,7 +244,7 @@ func TestARenewedLockSurvivesAMajorityThatIsAwayForAThirdOfItsTTL(t *testing.T) 
 					r.clearFaults(2)
 					advance(2 * ttl)
 					if err := lock.Err(); err != nil {
-						t.Errorf("phase %d: %v", phase, err)
+						t.Errorf("phase %d: Err = %v, want nil", phase, err)
 					}
 				})
 			}
@@ -294,15 +264,12 @@ func TestANodeThatRestartsEmptyHasTheKeyAgainAfterTheNextRenewal(t *testing.T) {
 					advance(5 * time.Second)
 					node.StartEmpty()
 					advance(3 * time.Second)
-					if left := node.PTTL("a"); node.Get("a") != lock.Token() || (left == -1) != (name == "no expiry") {
-						t.Errorf("node %d has %q for %v", i, node.Get("a"), left)
-					}
+					require.Equal(t, fmt.Sprint("value on node ", i), node.Get("a"), lock.Token())
+					require.Equal(t, "key has no expiry", node.PTTL("a") == -1, name == "no expiry")
 				}
 				each(r.nodes[:3], (*fakeredis.Node).FlushAll)
 				advance(2 * time.Second)
-				if !errors.Is(lock.Err(), redlock.ErrLost) {
-					t.Errorf("a majority has lost it, and it got %v", lock.Err())
-				}
+				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 			})
 		})
 	}
@@ -313,9 +280,7 @@ func TestALockThatIsOftenAskedForIsHealedAllTheSame(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		r.nodes[0].FlushAll()
 		for range 100 {
-			if held, err := lock.IsHeld(t.Context()); !held {
-				t.Fatal(err)
-			}
+			requirelock.Held(t, lock)
 			advance(time.Second)
 		}
 		r.requireKeys("a", 3)
@@ -349,9 +314,7 @@ func TestAHealNeverTakesAKeyFromSomebodyElse(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, lock.Unlock(t.Context()))
 		synctest.Wait()
-		if got := r.nodes[2].Get("a"); got != "theirs" {
-			t.Errorf("the node has %q", got)
-		}
+		require.Equal(t, "GET a on node 2", r.nodes[2].Get("a"), "theirs")
 	})
 }
 
@@ -369,9 +332,7 @@ func TestAHealLastsAsLongAsTheLock(t *testing.T) {
 		}
 		advance(20 * time.Second)
 		r.nodes[1].FlushAll()
-		if theirs, err := other.TryLock(t.Context(), "a"); err == nil {
-			t.Errorf("two holders: ours is valid: %v, theirs: %v", lock.Valid(), theirs.Valid())
-		}
+		requirelock.Taken(t, other, "a")
 	})
 }
 
@@ -380,12 +341,11 @@ func TestALockWhoseKeyAnotherOneHasTakenIsOverBeforeThatIsReturned(t *testing.T)
 		older := r.mustLock(r.Manager, "a")
 		each(r.nodes, func(node *fakeredis.Node) { node.FlushAll() })
 		newer, err := r.TryLock(t.Context(), "a")
-		if err != nil || !errors.Is(older.Err(), redlock.ErrLost) {
-			t.Errorf("got %v; the older one is over with %v", err, older.Err())
-		}
+		require.NoError(t, err)
+		require.ErrorIs(t, older.Err(), redlock.ErrLost)
 		synctest.Wait()
 		if held := r.Held(); len(held) != 1 || held[0] != newer {
-			t.Errorf("%d are held", len(held))
+			t.Errorf("Held = %v, want only the newer lock", held)
 		}
 		r.requireKeys("a", 3)
 	})
@@ -400,19 +360,15 @@ func TestManyRenewedLocksTakeOneGoroutineAndAreSpread(t *testing.T) {
 			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithAutoRenew())
 		}
 		if more := runtime.NumGoroutine() - before; more > 0 {
-			t.Errorf("there are %d goroutines more", more)
+			t.Errorf("%d locks added %d goroutines, want none", locks, more)
 		}
 		advance(15 * time.Second)
 		for range 10 {
 			begun := r.commandCount()
 			advance(time.Second)
-			if n := r.commandCount() - begun; n > 3*locks/10 {
-				t.Errorf("%d renewals in one second, the mean is %d", n, locks/10)
-			}
+			require.Between(t, "renewals in one second", r.commandCount()-begun, 0, 3*locks/10)
 		}
-		if n := len(r.Held()); n != locks+1 {
-			t.Errorf("%d locks are held", n)
-		}
+		require.Equal(t, "len(Held)", len(r.Held()), locks+1)
 	})
 }
 
@@ -465,18 +421,13 @@ func TestALockWithoutExpiryIsPersistedByAMajority(t *testing.T) {
 		r.nodes[3].Set("a", "thief", time.Second)
 		r.nodes[4].SetDelay(50*time.Millisecond, 0)
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
-		if lock.TTL() != 0 || !lock.Until().IsZero() || lock.Remaining() != math.MaxInt64 {
-			t.Errorf("TTL %v, Until %v, Remaining %v", lock.TTL(), lock.Until(), lock.Remaining())
-		}
+		requireNoExpiry(t, lock)
 		advance(2 * time.Minute)
 		for i, node := range r.nodes {
-			if ttl := node.PTTL("a"); ttl != -1 {
-				t.Errorf("node %d keeps it for %v", i, ttl)
-			}
+			require.Equal(t, fmt.Sprint("PTTL on node ", i), node.PTTL("a"), -1)
 		}
-		if err := lock.Extend(t.Context(), 0); !errors.Is(err, redlock.ErrNoExpiry) || !lock.Valid() {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrNoExpiry)
+		require.Equal(t, "Valid", lock.Valid(), true)
 		r.mustUnlock(lock)
 		advance(time.Second)
 		r.requireKeys("a", 0)
@@ -486,9 +437,8 @@ func TestALockWithoutExpiryIsPersistedByAMajority(t *testing.T) {
 func TestALockWithoutExpiryThatNoMajorityMayPersistIsGivenBack(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Deny("persist") })
-		if _, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry()); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry())
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		advance(cleanupTime)
 		r.requireKeys("a", 0)
 	})
@@ -516,11 +466,18 @@ func TestALockWithoutExpiryIsKeptThroughUsersClients(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
-			if left := node.PTTL("a"); left != -1 || !lock.Valid() {
-				t.Errorf("a node keeps it for %v, and it got %v", left, lock.Err())
-			}
+			require.Equal(t, "PTTL", node.PTTL("a"), -1)
+			require.NoError(t, lock.Err())
 		})
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)
 	})
+}
+
+// requireNoExpiry requires that the accessors of lock describe a lock without expiry.
+func requireNoExpiry(t *testing.T, lock *redlock.Lock) {
+	t.Helper()
+	require.Equal(t, "TTL", lock.TTL(), 0)
+	require.Equal(t, "Until", lock.Until(), time.Time{})
+	require.Equal(t, "Remaining", lock.Remaining(), math.MaxInt64)
 }

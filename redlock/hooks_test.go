@@ -76,19 +76,18 @@ func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
 		type key struct{}
 		ctx := context.WithValue(t.Context(), key{}, "of the call")
 		lock, err := r.TryLock(ctx, "a", redlock.WithCarry("mine"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		o.want(t, "acquired a")
 		e := o.locks["acquired"]
-		if e.Context.Value(key{}) == nil || e.Carry != "mine" || e.Duration != rtt || e.Held != 0 || e.Err != nil {
-			t.Errorf("told was %+v", e)
-		}
+		require.Equal(t, "Context.Value", e.Context.Value(key{}), "of the call")
+		require.Equal(t, "Carry", e.Carry, "mine")
+		require.Equal(t, "Duration", e.Duration, rtt)
+		require.Equal(t, "Held", e.Held, 0)
+		require.NoError(t, e.Err)
 		_, err = r.TryLock(ctx, "a")
 		o.want(t, "refused a")
-		if e := o.locks["refused"]; !errors.Is(e.Err, redlock.ErrTaken) || e.Err != err {
-			t.Errorf("told was %+v", e)
-		}
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.Equal(t, "Err of Refused", o.locks["refused"].Err, err)
 		advance(time.Second)
 		_ = lock.Extend(ctx, 0)
 		_ = lock.ExtendBy(ctx, time.Second)
@@ -96,9 +95,11 @@ func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
 		_ = lock.Unlock(ctx)
 		_ = lock.Unlock(ctx)
 		o.want(t, "released a")
-		if e := o.locks["released"]; e.Duration != rtt || e.Held < time.Second || e.Carry != "mine" || e.Err != nil {
-			t.Errorf("told was %+v", e)
-		}
+		e = o.locks["released"]
+		require.Equal(t, "Duration", e.Duration, rtt)
+		require.Between(t, "Held", e.Held, time.Second, 2*time.Second)
+		require.Equal(t, "Carry", e.Carry, "mine")
+		require.NoError(t, e.Err)
 		_ = r.Do(ctx, "b", func(context.Context, *redlock.Lock) error { o.want(t, "acquired b"); return nil })
 		o.want(t, "released b")
 		_, _ = r.TryLock(ctx, "") // arguments that are refused
@@ -114,9 +115,8 @@ func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		advance(time.Minute)
-		if e := o.locks["renewed"]; e.Held < 58*time.Second || e.Err != nil {
-			t.Errorf("told was %+v", e)
-		}
+		require.Between(t, "Held", o.locks["renewed"].Held, 58*time.Second, time.Minute)
+		require.NoError(t, o.locks["renewed"].Err)
 		r.nodes[0].KillClients() // it is connected again at once
 		advance(time.Second)
 		o.since()
@@ -125,19 +125,18 @@ func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
 		events := o.since()
 		err := o.locks["renewed"].Err
 		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `redlock: renew "a": `) {
-			t.Errorf("told was %v", err)
+			t.Errorf("Err of Renewed = %v, want ErrNoQuorum from renew", err)
 		}
 		events = slices.DeleteFunc(events, func(e string) bool { return e == "renewed a" })
 		e, want := o.nodes["down"], []string{"down 10.0.0.1:6379", "lost a"}
 		if !slices.Equal(events, want) || e.Duration < time.Minute || e.Err == nil {
-			t.Errorf("told were %q, and %+v", events, e)
+			t.Errorf("events = %q with %+v, want %q with an error after a minute up", events, e, want)
 		}
 		r.nodes[0].Start()
 		advance(2 * time.Second)
 		o.want(t, "up 10.0.0.1:6379")
-		if e := o.nodes["up"]; e.Duration < 58*time.Second || e.Err != nil {
-			t.Errorf("told was %+v", e)
-		}
+		require.Between(t, "Duration of the outage", o.nodes["up"].Duration, 58*time.Second, 62*time.Second)
+		require.NoError(t, o.nodes["up"].Err)
 	}, redlock.WithHooks(o.hooks()))
 }
 
@@ -161,9 +160,7 @@ func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
 		}
 		calls.Wait()
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(true) })
-		if err := undecided.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, undecided.Unlock(t.Context()), redlock.ErrNoQuorum)
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(false) })
 		advance(time.Second)
 		_ = undecided.Unlock(t.Context())
@@ -178,7 +175,7 @@ func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
 			}
 		}
 		if len(acquired) != 7 || acquired["taken again"] != 2 || !maps.Equal(acquired, ended) {
-			t.Errorf("acquired were %v, ended %v", acquired, ended)
+			t.Errorf("acquired %v and ended %v, want the same 7 resources", acquired, ended)
 		}
 	}, redlock.WithHooks(o.hooks()))
 }
@@ -188,11 +185,10 @@ func TestAHookMayUseTheManagerAndCloseIt(t *testing.T) {
 	var errs []error
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, rig *rig) {
 		r = rig
-		if _, err := r.TryLock(t.Context(), "a"); err != nil {
-			t.Fatal(err)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.NoError(t, err)
 		if len(errs) != 3 || errs[0] != nil || errs[1] != nil || !errors.Is(errs[2], redlock.ErrClosed) {
-			t.Errorf("got %v", errs)
+			t.Errorf("TryLock, Close and Extend in the hook = %v, want nil, nil and ErrClosed", errs)
 		}
 	}, redlock.WithHooks(redlock.Hooks{Acquired: func(e redlock.LockEvent) {
 		if e.Resource == "b" {
@@ -224,9 +220,8 @@ func TestAHookThatBlocksHoldsUpNeitherOtherCallsNorRenewalsNorNodes(t *testing.T
 			locks = append(locks, r.mustLock(r.Manager, resource, redlock.WithAutoRenew()))
 		}
 		advance(20 * time.Second)
-		if acquired != 3 || renewed != 1 {
-			t.Fatalf("%d were acquired, %d renewals were told", acquired, renewed)
-		}
+		require.Equal(t, "calls of Acquired", acquired, 3)
+		require.Equal(t, "calls of Renewed", renewed, 1)
 		for _, n := range r.nodes { // the one that takes the majority away comes back first
 			n.Kill()
 			advance(time.Second / 2)
@@ -234,14 +229,12 @@ func TestAHookThatBlocksHoldsUpNeitherOtherCallsNorRenewalsNorNodes(t *testing.T
 			advance(2 * time.Second)
 		}
 		for _, lock := range locks {
-			if err := lock.Err(); err != nil {
-				t.Errorf("%s: %v", lock.Resource(), err)
-			}
+			require.NoError(t, lock.Err())
 		}
 		close(release)
 		synctest.Wait()
 		if renewed < 100 {
-			t.Errorf("only %d renewals were told in the end", renewed)
+			t.Errorf("Renewed was called %d times, want at least 100", renewed)
 		}
 	}, redlock.WithHooks(hooks))
 }
@@ -272,9 +265,8 @@ func TestALockWhoseHookPanicsIsGivenBack(t *testing.T) {
 	broken := redlock.Hooks{Acquired: func(redlock.LockEvent) { panic("in the hook") }}
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		defer func() {
-			if recover() != "in the hook" || len(r.Held()) != 0 {
-				t.Errorf("the panic has not come up in the caller, or held are %v", r.Held())
-			}
+			require.Equal(t, "panic", recover(), "in the hook")
+			require.Equal(t, "len(Held)", len(r.Held()), 0)
 			synctest.Wait()
 			r.requireKeys("a", 0)
 		}()

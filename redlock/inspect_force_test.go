@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -21,12 +20,14 @@ func TestInspectTellsWhoHoldsAResourceByMajorityAndNodeByNode(t *testing.T) {
 		state, err := r.Inspect(t.Context(), "a")
 		want := redlock.NodeState{Token: lock.Token(), Owner: "worker", Remaining: 6 * time.Second}
 		got := redlock.NodeState{Token: state.Token, Owner: state.Owner, Remaining: state.Remaining}
-		if err != nil || !state.Locked || state.Fence != 0 || got != want || len(state.Nodes) != 3 {
-			t.Fatalf("got %+v, %v", state, err)
-		}
-		if want.Node = nodeAddress(1); state.Nodes[1] != want || state.Nodes[2] != (redlock.NodeState{Node: nodeAddress(2)}) {
-			t.Errorf("got %+v", state.Nodes)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "Locked", state.Locked, true)
+		require.Equal(t, "Fence", state.Fence, 0)
+		require.Equal(t, "holder", got, want)
+		require.Equal(t, "len(Nodes)", len(state.Nodes), 3)
+		want.Node = nodeAddress(1)
+		require.Equal(t, "Nodes[1]", state.Nodes[1], want)
+		require.Equal(t, "Nodes[2]", state.Nodes[2], redlock.NodeState{Node: nodeAddress(2)})
 	})
 }
 
@@ -57,10 +58,11 @@ func TestWhatAMajorityHasSaysWhoHoldsAResourceAndForHowLong(t *testing.T) {
 					r.nodes[i].Set("a", value, row.ttl[i])
 				}
 				state, err := r.Inspect(t.Context(), "a")
-				if err != nil || state.Locked != row.locked || state.Token != row.token || state.Fence != row.fence ||
-					max(state.Remaining, -1) != row.left {
-					t.Errorf("got %+v, %v", state, err)
-				}
+				require.NoError(t, err)
+				require.Equal(t, "Locked", state.Locked, row.locked)
+				require.Equal(t, "Token", state.Token, row.token)
+				require.Equal(t, "Fence", state.Fence, row.fence)
+				require.Equal(t, "Remaining", max(state.Remaining, -1), row.left)
 			})
 		})
 	}
@@ -71,14 +73,14 @@ func TestInspectWithoutAMajorityReturnsWhatItHas(t *testing.T) {
 		r.setKeys(0, 0, 0)
 		r.nodes[0].Kill()
 		if state, err := r.Inspect(t.Context(), "a"); state.Token != "mine" || state.Nodes[0].Err == nil || err != nil {
-			t.Errorf("with a dead minority: got %+v, %v", state, err)
+			t.Errorf("Inspect with a dead minority = %+v, %v; want the token and the error of node 0", state, err)
 		}
 		r.nodes[1].Kill()
 		state, err := r.Inspect(t.Context(), "a")
-		if !errors.Is(err, redlock.ErrNoQuorum) || state.Locked ||
-			state.Nodes[2].Token != "mine" || state.Nodes[1].Err == nil {
-			t.Errorf("got %+v, %v", state, err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "Locked", state.Locked, false)
+		require.Equal(t, "Nodes[2].Token", state.Nodes[2].Token, "mine")
+		require.Equal(t, "Nodes[1] has an error", state.Nodes[1].Err != nil, true)
 	})
 }
 
@@ -111,13 +113,9 @@ func TestForceUnlockHitsNoHolderThatComesAfterItHasLooked(t *testing.T) {
 				return a
 			})
 		}
-		if err := r.ForceUnlock(t.Context(), "a"); err != nil {
-			t.Errorf("what was there is gone: %v", err)
-		}
+		require.NoError(t, r.ForceUnlock(t.Context(), "a"))
 		for i, node := range r.nodes {
-			if got := node.Get("a"); got != "the next one" {
-				t.Errorf("node %d has %q", i, got)
-			}
+			require.Equal(t, fmt.Sprint("GET a on node ", i), node.Get("a"), "the next one")
 		}
 	})
 }
@@ -135,9 +133,7 @@ func TestForceUnlockIsNoSuccessWhereNoNodeHasSaidInTimeWhatItKeeps(t *testing.T)
 				return a
 			})
 		}
-		if err := r.ForceUnlock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v, and the first node has %q", err, r.nodes[0].Get("a"))
-		}
+		require.ErrorIs(t, r.ForceUnlock(t.Context(), "a"), redlock.ErrNoQuorum)
 	})
 }
 
@@ -147,9 +143,7 @@ func TestForceUnlockDropsNothingOnceItsCtxHasEnded(t *testing.T) {
 		r.setKeys(0, 0, 0)
 		r.nodes[2].OnCommand(when("EVAL", fakeredis.Action{Delay: 100 * time.Millisecond}))
 		err := r.ForceUnlock(withTimeout(t, 50*time.Millisecond), "a")
-		if !errors.Is(err, redlock.ErrNoQuorum) || !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum, context.DeadlineExceeded)
 		r.requireKeys("a", 3)
 	})
 }
@@ -161,14 +155,10 @@ func TestForceUnlockNeedsTheWordOfAMajorityThatTheResourceIsGone(t *testing.T) {
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		r.setKeys(0, 0, 0)
 		fault(r.nodes[2])
-		if err := r.ForceUnlock(t.Context(), "a"); err != nil {
-			t.Errorf("of a minority: %v", err)
-		}
+		require.NoError(t, r.ForceUnlock(t.Context(), "a"))
 		r.setKeys(0, 0)
 		fault(r.nodes[1])
-		if err := r.ForceUnlock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("of a majority: %v", err)
-		}
+		require.ErrorIs(t, r.ForceUnlock(t.Context(), "a"), redlock.ErrNoQuorum)
 	})
 }
 
@@ -178,13 +168,11 @@ func TestALockOfThisManagerThatIsForcedIsLostAtOnceAndGoesToWhoeverWaits(t *test
 		won := r.lockAsync(r.newManager(rarePolling), "a")
 		settleWaiters()
 		start := time.Now()
-		if err := r.ForceUnlock(t.Context(), "a"); err != nil || lock.Err() != redlock.ErrLost || !kept.Valid() {
-			t.Errorf("got %v; it is over with %v, another one with %v", err, lock.Err(), kept.Err())
-		}
+		require.NoError(t, r.ForceUnlock(t.Context(), "a"))
+		require.Equal(t, "Err", lock.Err(), redlock.ErrLost)
+		require.Equal(t, "kept.Valid", kept.Valid(), true)
 		<-won
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }
 
@@ -201,11 +189,12 @@ func TestForceUnlockAllDropsWhatBeginsWithThePrefixAndMayBeALock(t *testing.T) {
 			}
 			r.nodes[1].Set(prefix+"on one node alone", "somebody's", 0)
 			ours := r.mustLock(r.Manager, prefix+"ours")
-			if n, err := r.ForceUnlockAll(t.Context(), prefix); n != 4 || err != nil || ours.Err() != redlock.ErrLost {
-				t.Errorf("%q: got %d, %v, and our own got %v", prefix, n, err, ours.Err())
-			}
+			n, err := r.ForceUnlockAll(t.Context(), prefix)
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprintf("ForceUnlockAll(%q)", prefix), n, 4)
+			require.Equal(t, "Err", ours.Err(), redlock.ErrLost)
 			if n := len(r.nodes[1].Keys()); n != 7 {
-				t.Errorf("%q: the node has %q", prefix, r.nodes[1].Keys())
+				t.Errorf("prefix %q: the remaining keys are %q, want 7", prefix, r.nodes[1].Keys())
 			}
 		}
 	})
@@ -222,12 +211,10 @@ func TestForceUnlockAllOfManyResourcesCountsEachOnceAndLeavesTheLibrarysOwn(t *t
 		}
 		r.nodes[2].Kill()
 		n, err := r.ForceUnlockAll(t.Context(), "")
-		if n != 600 || err == nil || errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(err.Error(), nodeAddress(2)) {
-			t.Errorf("got %d, %v", n, err)
-		}
-		if keys := r.nodes[0].Keys(); len(keys) != 1 {
-			t.Errorf("%d keys are left", len(keys))
-		}
+		require.Equal(t, "ForceUnlockAll", n, 600)
+		require.ErrorContains(t, err, nodeAddress(2))
+		require.NotErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "remaining keys", len(r.nodes[0].Keys()), 1)
 	})
 }
 
@@ -245,8 +232,7 @@ func TestForceUnlockAllThatIsCutShortBlamesNoNode(t *testing.T) {
 			})
 		})
 		_, err := r.ForceUnlockAll(withTimeout(t, 100*time.Millisecond), "a")
-		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, redlock.ErrNoQuorum)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -105,7 +106,7 @@ func TestList_Lookalike(t *testing.T) {
 		bubble(t, c.nodes, redlock.Config{Owner: "lister"}, func(t *testing.T, r *rig) {
 			r.nodes[0].Set("key", strings.Repeat("0a", 16)+"@"+c.label, c.ttl)
 			if got := requireListed(t, r.ListAll, "", "key").Locks[0].Owner; got != c.owner {
-				t.Errorf("%+v: Owner = %q", c, got)
+				t.Errorf("%+v: Owner = %q, want %q", c, got, c.owner)
 			}
 		})
 	}
@@ -120,7 +121,7 @@ func TestList_Prefix(t *testing.T) {
 		}
 		for _, name := range names {
 			if text := fmt.Sprint(requireListed(t, r.List, name, name)); strings.Contains(text, "\x1b") {
-				t.Errorf("printed %q", text)
+				t.Errorf("the listing prints as %q, want the escape character quoted", text)
 			}
 		}
 		if _, err := r.List(t.Context(), "redlock:{"); !errors.As(err, new(*redlock.ConfigError)) {
@@ -139,17 +140,18 @@ func TestList_Outage(t *testing.T) {
 		r.nodes[2].Pause()
 		start := time.Now()
 		listing, err := r.List(t.Context(), "")
-		if err != nil || len(listing.Locks) != locks || listing.Locks[0].Nodes != 2 || time.Since(start) > 3*time.Second {
-			t.Fatalf("%d locks after %v, %v", len(listing.Locks), time.Since(start), err)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "len(Locks)", len(listing.Locks), locks)
+		require.Equal(t, "Locks[0].Nodes", listing.Locks[0].Nodes, 2)
+		require.Between(t, "elapsed time", time.Since(start), 0, 3*time.Second)
 		if len(listing.Failed) != 1 || listing.Failed[0].Node != nodeAddress(2) {
-			t.Errorf("Failed = %v", listing.Failed)
+			t.Errorf("Failed = %v, want only %s", listing.Failed, nodeAddress(2))
 		}
 		r.nodes[1].Kill()
 		listing, err = r.List(t.Context(), "599")
-		if !errors.Is(err, redlock.ErrNoQuorum) || len(listing.Locks) != 1 || len(listing.Failed) != 2 {
-			t.Errorf("got %v, %v", listing, err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "len(Locks)", len(listing.Locks), 1)
+		require.Equal(t, "len(Failed)", len(listing.Failed), 2)
 	})
 }
 
@@ -159,9 +161,8 @@ func TestList_Deadline(t *testing.T) {
 		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()
 		_, err := r.List(withTimeout(t, 200*time.Millisecond), "")
-		if !errors.Is(err, context.DeadlineExceeded) || time.Since(start) != 200*time.Millisecond {
-			t.Errorf("error = %v after %v", err, time.Since(start))
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, "elapsed time", time.Since(start), 200*time.Millisecond)
 		advance(3 * time.Second)
 	})
 }
@@ -175,8 +176,7 @@ func TestForEachMaster(t *testing.T) {
 			visited <- node
 			return client.Ping(t.Context()).Err()
 		})
-		if failure, ok := errors.AsType[*redlock.NodeError](err); !ok || failure.Node != nodeAddress(1) || len(visited) != 2 {
-			t.Errorf("%d visits, error = %v", len(visited), err)
-		}
+		require.Equal(t, "failed node", require.ErrorAs[*redlock.NodeError](t, err).Node, nodeAddress(1))
+		require.Equal(t, "visits", len(visited), 2)
 	})
 }

@@ -25,9 +25,8 @@ func TestALockIsHeldByAMajorityAndRefusedToOthers(t *testing.T) {
 		other := r.newManager(redlock.Config{})
 		lock := r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
-		if _, err := other.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrTaken) {
-			t.Errorf("the second holder got %v", err)
-		}
+		_, err := other.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		if locked, err := other.IsLocked(t.Context(), "a"); !locked || err != nil {
 			t.Errorf("got %v, %v", locked, err)
 		}
@@ -77,12 +76,8 @@ func TestGrantsThatComeTooLateToBeTrustedAreNoLock(t *testing.T) {
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a", redlock.WithTTL(200*time.Millisecond))
-		if !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
-		if took := time.Since(start); took > 200*time.Millisecond {
-			t.Errorf("it waited for %v, past the lock's own end", took)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 200*time.Millisecond)
 		advance(time.Second)
 		r.requireKeys("a", 0)
 	})
@@ -98,16 +93,13 @@ func TestTheHolderLearnsOfItsLossFromALocalTimer(t *testing.T) {
 		if late := time.Since(until); late != 0 {
 			t.Errorf("Done was closed %v after Until", late)
 		}
-		if err := lock.Err(); !errors.Is(err, redlock.ErrExpired) || !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired, redlock.ErrNotHeld)
 		<-ctx.Done()
 		if cause := context.Cause(ctx); !errors.Is(cause, redlock.ErrExpired) {
 			t.Errorf("the context's cause is %v", cause)
 		}
-		if lock.Valid() || lock.Remaining() != 0 {
-			t.Error("a lock that is over is valid")
-		}
+		require.Equal(t, "Valid", lock.Valid(), false)
+		require.Equal(t, "Remaining", lock.Remaining(), 0)
 		r.requireKeys("a", 3) // the nodes keep it a little longer: nobody else can have it yet
 	})
 }
@@ -115,9 +107,8 @@ func TestTheHolderLearnsOfItsLossFromALocalTimer(t *testing.T) {
 func TestEachAttemptHasATokenOfItsOwn(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Set("a", "somebody's", 0)
-		if _, err := r.Lock(t.Context(), "a", redlock.WithAttempts(4)); !errors.Is(err, redlock.ErrTaken) {
-			t.Fatalf("got %v", err)
-		}
+		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(4))
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		seen := make(map[string]bool)
 		for _, c := range r.nodes[0].Commands() {
 			for _, arg := range c.Args {
@@ -148,9 +139,7 @@ func TestADeadOrSilentMinorityCostsNothing(t *testing.T) {
 			}
 			r.mustUnlock(lock)
 		}
-		if took := time.Since(start); took != 0 {
-			t.Errorf("it cost %v", took)
-		}
+		require.Equal(t, "elapsed time", time.Since(start), 0)
 	})
 }
 
@@ -197,9 +186,7 @@ func TestLockGivesUpWithoutAQuorumAfterThreeTriesAndASecond(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		if took := time.Since(start); took < time.Second || took > 5*time.Second {
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(start), time.Second, 5*time.Second)
 	})
 }
 
@@ -245,14 +232,11 @@ func TestACallWhoseContextHasEndedSaysSo(t *testing.T) {
 		start := time.Now()
 		_, err := r.Lock(withTimeout(t, time.Second), "a")
 		took := time.Since(start)
-		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, redlock.ErrTaken) || took != time.Second {
-			t.Errorf("got %v after %v", err, took)
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrTaken)
+		require.Equal(t, "elapsed time", took, time.Second)
 		each(r.nodes, (*fakeredis.Node).Pause)
 		_, err = r.TryLock(withTimeout(t, 10*time.Millisecond), "b")
-		if !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrNoQuorum)
 	})
 }
 
@@ -276,9 +260,8 @@ func TestNoFormOfALockAStateOrAnErrorShowsATokenInFull(t *testing.T) {
 		token := "correct-horse-battery-staple"
 		lock := r.mustLock(r.Manager, "a", redlock.WithToken(token))
 		state, err := r.Inspect(t.Context(), "a")
-		if err != nil || state.Token != token {
-			t.Fatalf("got %v, %v", state, err)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "state.Token", state.Token, token)
 		each(r.nodes, func(node *fakeredis.Node) {
 			node.FailWith("evalsha", "ERR unknown command 'EVALSHA', with args beginning with: '"+token+"'")
 		})
@@ -293,7 +276,7 @@ func TestNoFormOfALockAStateOrAnErrorShowsATokenInFull(t *testing.T) {
 			encoded, err := json.Marshal(value)
 			text := fmt.Sprintf("%v %+v %#v %q %s", value, value, value, value, value) + string(encoded) + log.String()
 			if strings.Contains(text, token) || err != nil {
-				t.Errorf("%T: %s, %v", value, text, err)
+				t.Errorf("%T prints as %s, %v; want no full token", value, text, err)
 			}
 		}
 	})
@@ -334,15 +317,11 @@ func TestDoRenewsUntilItsFunctionReturns(t *testing.T) {
 		err := r.Do(ctx, "a", func(ctx context.Context, lock *redlock.Lock) error {
 			for range 60 { // ctx ends in the middle of it
 				advance(time.Second)
-				if !lock.Valid() {
-					t.Fatal("the lock is over")
-				}
+				require.Equal(t, "Valid", lock.Valid(), true)
 			}
 			return nil
 		})
-		if err != nil {
-			t.Error(err)
-		}
+		require.NoError(t, err)
 	})
 }
 
@@ -353,9 +332,8 @@ func TestIsHeld_RacingUnlock(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		// IsHeld reads the context's error after the lock's.
 		ctx := onErr{t.Context(), sync.OnceFunc(func() { r.mustUnlock(lock) })}
-		if _, err := lock.IsHeld(ctx); !errors.Is(err, redlock.ErrReleased) {
-			t.Errorf("IsHeld = %v, want ErrReleased", err)
-		}
+		_, err := lock.IsHeld(ctx)
+		require.ErrorIs(t, err, redlock.ErrReleased)
 	})
 }
 
@@ -384,7 +362,7 @@ func TestLock_Zero(t *testing.T) {
 					"Manager.Unlock": r.Unlock(ctx, lock), "Manager.Extend": r.Extend(ctx, lock, 0),
 				} {
 					if !errors.Is(err, redlock.ErrNotHeld) {
-						t.Errorf("%s: got %v", method, err)
+						t.Errorf("%s = %v, want ErrNotHeld", method, err)
 					}
 				}
 				<-lock.Done()

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -32,13 +33,9 @@ func onYesNodes(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlo
 		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), Dialer: dial})
 	}
 	m, err := redlock.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	t.Cleanup(func() { m.Close(context.Background()) })
-	if err := m.Ping(t.Context()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, m.Ping(t.Context()))
 	return m
 }
 
@@ -58,17 +55,13 @@ func sayYes(conn net.Conn) {
 
 func TestALockAndItsReleaseTakeAtMostSixteenAllocations(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // the deadlines of a net.Pipe allocate
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer listener.Close()
 	m := onYesNodes(t, 5, func() (ours, theirs net.Conn) {
 		if ours, err = net.Dial("tcp", listener.Addr().String()); err == nil {
 			theirs, err = listener.Accept()
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		return ours, theirs
 	})
 	type call = func(context.Context, string, ...redlock.LockOption) (*redlock.Lock, error)
@@ -80,14 +73,10 @@ func TestALockAndItsReleaseTakeAtMostSixteenAllocations(t *testing.T) {
 				if err == nil {
 					err = lock.Unlock(t.Context())
 				}
-				if err != nil {
-					t.Fatal(err)
-				}
+				require.NoError(t, err)
 			}))
 		}
-		if least > 16 {
-			t.Errorf("%s and Unlock take %v", name, least)
-		}
+		require.Between(t, "allocations of "+name+" and Unlock", least, 1, 16)
 	}
 }
 
@@ -97,15 +86,12 @@ func TestARenewedLockTakesAtMost400Bytes(t *testing.T) {
 		m := onYesNodes(t, 1, net.Pipe)
 		before := heapInUse()
 		for i := range locks {
-			if _, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew()); err != nil {
-				t.Fatal(err)
-			}
+			_, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew())
+			require.NoError(t, err)
 			sleep(10 * time.Millisecond) // timers that ring at once start goroutines, whose memory stays
 		}
 		advance(time.Minute) // each is renewed
-		if size := (heapInUse() - before) / locks; size > 400 {
-			t.Errorf("it takes %d", size)
-		}
+		require.Between(t, "bytes per lock", (heapInUse()-before)/locks, 1, 400)
 	})
 }
 

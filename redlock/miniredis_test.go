@@ -9,6 +9,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,26 +19,20 @@ func TestMiniredis_Queue(t *testing.T) {
 	ctx := withTimeout(t, time.Minute)
 	open := func() *redlock.Manager {
 		m, err := redlock.Open(server.Addr())
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		t.Cleanup(func() { m.Close(context.Background()) })
 		return m
 	}
 	holder, waiter := open(), open()
 	for _, opts := range [][]redlock.LockOption{nil, {redlock.WithPermits(1)}} {
 		lock, err := holder.Lock(ctx, "a", opts...)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		done := make(chan error)
 		go func() { done <- waiter.Do(ctx, "a", noWork, opts...) }()
 		for state := (redlock.State{}); state.Waiting == 0 && err == nil; {
 			state, err = holder.Inspect(ctx, "a")
 		}
-		if err := errors.Join(err, lock.Unlock(ctx), <-done); err != nil {
-			t.Error(err)
-		}
+		require.NoError(t, errors.Join(err, lock.Unlock(ctx), <-done))
 	}
 }
 
@@ -45,14 +40,11 @@ func TestMiniredis_Queue(t *testing.T) {
 func TestMiniredis_FastForward(t *testing.T) {
 	server := miniredis.RunT(t)
 	m, err := redlock.Open(server.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer m.Close(t.Context())
 	for range 2 {
-		if _, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour), redlock.WithWait(time.Second)); err != nil {
-			t.Fatal(err)
-		}
+		_, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour), redlock.WithWait(time.Second))
+		require.NoError(t, err)
 		server.FastForward(2 * time.Hour)
 	}
 }
@@ -66,18 +58,14 @@ func onMiniredis(t *testing.T, test func(*testing.T, *miniredis.Miniredis, *redl
 			t.Parallel()
 			server := miniredis.RunT(t)
 			nodes, err := redlock.ParseNodes(server.Addr())
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			if name == "client" {
 				client := redis.NewClient(&redis.Options{Addr: server.Addr()})
 				defer client.Close()
 				nodes[0] = redlock.Client(client)
 			}
 			m, err := redlock.New(redlock.Config{Nodes: nodes})
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer m.Close(t.Context())
 			test(t, server, m)
 		})
@@ -90,27 +78,20 @@ func TestMiniredis_Lifecycle(t *testing.T) {
 	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		ctx := t.Context()
 		lock, err := m.Lock(ctx, "a", redlock.WithTTL(time.Hour))
-		if err := errors.Join(err, m.Ping(ctx)); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, errors.Join(err, m.Ping(ctx)))
 		server.CheckGet(t, "a", lock.Token())
-		if _, err := m.TryLock(ctx, "a"); !errors.Is(err, redlock.ErrTaken) {
-			t.Errorf("TryLock: got %v, want ErrTaken", err)
-		}
+		_, err = m.TryLock(ctx, "a")
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		server.FastForward(time.Minute)
 		state, err := m.Inspect(ctx, "a")
-		if err != nil || state.Token != lock.Token() || state.Remaining.Round(time.Minute) != 59*time.Minute {
-			t.Errorf("Inspect: got %v, %v", state, err)
-		}
-		if err := lock.Extend(ctx, 0); err != nil || server.TTL("a") != time.Hour {
-			t.Errorf("Extend: got %v and a TTL of %v", err, server.TTL("a"))
-		}
-		if listing, err := m.List(ctx, ""); err != nil || len(listing.Locks) != 1 {
-			t.Errorf("List: got %v, %v", listing, err)
-		}
-		if err := lock.Unlock(ctx); err != nil || len(server.Keys()) > 0 {
-			t.Errorf("Unlock: got %v and the keys %q", err, server.Keys())
-		}
+		require.NoError(t, err)
+		require.Equal(t, "Token", state.Token, lock.Token())
+		require.Equal(t, "Remaining", state.Remaining.Round(time.Minute), 59*time.Minute)
+		require.NoError(t, lock.Extend(ctx, 0))
+		require.Equal(t, "TTL after Extend", server.TTL("a"), time.Hour)
+		requireListed(t, m.List, "", "a")
+		require.NoError(t, lock.Unlock(ctx))
+		require.Equal(t, "keys after Unlock", len(server.Keys()), 0)
 	})
 }
 
@@ -121,13 +102,11 @@ func TestMiniredis_Fence(t *testing.T) {
 		var last uint64
 		for range 3 {
 			lock, err := m.TryLock(t.Context(), "a", redlock.WithFence(), redlock.WithTTL(time.Hour))
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			state, err := m.Inspect(t.Context(), "a")
-			if err != nil || lock.Fence() <= last || state.Fence != lock.Fence() {
-				t.Errorf("got %d after %d; Inspect: %v, %v", lock.Fence(), last, state, err)
-			}
+			require.NoError(t, err)
+			requireFenceAfter(t, lock, last)
+			require.Equal(t, "State.Fence", state.Fence, lock.Fence())
 			last = lock.Fence()
 			server.FastForward(2 * time.Hour)
 		}
@@ -138,17 +117,14 @@ func TestMiniredis_Fence(t *testing.T) {
 func TestMiniredis_Do(t *testing.T) {
 	t.Parallel()
 	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
-		if err := m.Do(t.Context(), "a", noWork); err != nil || server.Exists("a") {
-			t.Fatalf("got %v and the keys %q", err, server.Keys())
-		}
+		require.NoError(t, m.Do(t.Context(), "a", noWork))
+		require.Equal(t, "EXISTS a after Do", server.Exists("a"), false)
 		err := m.Do(withTimeout(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
 			server.FastForward(time.Hour)
 			<-ctx.Done()
 			return nil
 		}, redlock.WithTTL(3*time.Second))
-		if !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("got %v, want ErrNotHeld", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
 	})
 }
 
@@ -167,9 +143,8 @@ func TestMiniredis_HolderClock(t *testing.T) {
 		} {
 			lock, err := m.TryLock(ctx, name, redlock.WithTTL(time.Hour))
 			server.FastForward(2 * time.Hour)
-			if err != nil || !lock.Valid() {
-				t.Fatalf("before %s: got %v, %v", name, err, lock.Err())
-			}
+			require.NoError(t, err)
+			require.NoError(t, lock.Err())
 			if err := request(lock); !errors.Is(err, redlock.ErrLost) || lock.Valid() {
 				t.Errorf("%s: got %v, want ErrLost", name, err)
 			}
@@ -182,22 +157,16 @@ func TestMiniredis_ServerClock(t *testing.T) {
 	t.Parallel()
 	server := miniredis.RunT(t)
 	m, err := redlock.Open(server.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, err)
 	defer m.Close(t.Context())
 	lock, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour))
-	if err := errors.Join(err, lock.Detach()); err != nil {
-		t.Fatal(err)
-	}
+	require.NoError(t, errors.Join(err, lock.Detach()))
 	server.SetTTL("a", time.Nanosecond)
-	if _, err := m.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrTaken) {
-		t.Errorf("got %v, want ErrTaken", err)
-	}
+	_, err = m.TryLock(t.Context(), "a")
+	require.ErrorIs(t, err, redlock.ErrTaken)
 	server.FastForward(time.Nanosecond)
-	if _, err := m.TryLock(t.Context(), "a"); err != nil {
-		t.Error(err)
-	}
+	_, err = m.TryLock(t.Context(), "a")
+	require.NoError(t, err)
 }
 
 // Three servers form a quorum. The settings that miniredis cannot support fail instead of passing unchecked.
@@ -216,9 +185,7 @@ func TestMiniredis_Settings(t *testing.T) {
 		"RestartGuard": {redlock.Config{Nodes: []redlock.Node{node(0)}, RestartGuard: time.Minute}, redlock.ErrNoQuorum},
 	} {
 		m, err := redlock.New(c.cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		if _, err := m.TryLock(t.Context(), "a"); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
@@ -230,12 +197,9 @@ func TestMiniredis_Settings(t *testing.T) {
 func TestMiniredis_Outage(t *testing.T) {
 	t.Parallel()
 	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
-		if err := m.Ping(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, m.Ping(t.Context()))
 		server.SetError("ERR broken")
-		if _, err := m.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v, want ErrNoQuorum", err)
-		}
+		_, err := m.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -29,9 +29,7 @@ func TestDefaults_DistantNodes(t *testing.T) {
 					advance(4 * roundTrip) // a node that connected late may still have to release
 					start := time.Now()
 					r.mustLock(r.Manager, "a", ttl, opt)
-					if took := time.Since(start); took != roundTrip {
-						t.Errorf("a warm acquire took %v", took)
-					}
+					require.Equal(t, "elapsed time", time.Since(start), roundTrip)
 				})
 			})
 		}
@@ -46,9 +44,7 @@ func TestDefaults_Handshake(t *testing.T) {
 		r.setRoundTrip(100 * time.Millisecond)
 		start := time.Now()
 		r.mustLock(r.Manager, "a")
-		if took := time.Since(start); took != 300*time.Millisecond {
-			t.Errorf("dial, handshake and acquire took %v", took)
-		}
+		require.Equal(t, "elapsed time", time.Since(start), 300*time.Millisecond)
 	})
 }
 
@@ -94,9 +90,8 @@ func TestDefaults_NoMajority(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
 		start := time.Now()
-		if err := call(r, lock); !errors.Is(err, redlock.ErrNoQuorum) || time.Since(start) > 4*time.Second {
-			t.Errorf("got %v after %v", err, time.Since(start))
-		}
+		require.ErrorIs(t, call(r, lock), redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
 	})
 }
 
@@ -106,9 +101,8 @@ func TestNodeTimeout_Explicit(t *testing.T) {
 		r.setRoundTrip(200 * time.Millisecond)
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a")
-		if !errors.Is(err, redlock.ErrNoQuorum) || time.Since(start) != shortTimeout.NodeTimeout {
-			t.Errorf("got %v after %v", err, time.Since(start))
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "elapsed time", time.Since(start), shortTimeout.NodeTimeout)
 	})
 }
 
@@ -152,12 +146,10 @@ func TestDefaults_Burst(t *testing.T) {
 		}
 		synctest.Wait()
 		start := time.Now()
-		require.NoError(r.t, released.Unlock(t.Context()))
-		if took := time.Since(start); took > 80*time.Millisecond {
-			t.Errorf("Unlock took %v", took)
-		}
+		require.NoError(t, released.Unlock(t.Context()))
+		require.Between(t, "elapsed time", time.Since(start), 0, 80*time.Millisecond)
 		callers.Wait()
-		require.NoError(r.t, renewed.Err())
+		require.NoError(t, renewed.Err())
 	})
 }
 
@@ -179,16 +171,13 @@ func TestReplicas_SharedWait(t *testing.T) {
 	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
 		r.connect()
 		for _, err := range tryLockMany(r, 256) {
-			if !strings.Contains(fmt.Sprint(err), "replicas did not acknowledge") {
-				t.Fatalf("without a replica: got %v", err)
-			}
+			require.ErrorContains(t, err, "replicas did not acknowledge")
 		}
 		r.nodes[0].SetReplicas(1, 3*time.Millisecond)
 		start := time.Now()
 		require.NoError(t, errors.Join(tryLockMany(r, 256)...))
-		if took, waits := time.Since(start), countCommands(r.nodes[0], "WAIT"); took > 6*time.Millisecond || waits > 4 {
-			t.Errorf("took %v and %d WAITs", took, waits)
-		}
+		require.Between(t, "elapsed time", time.Since(start), 0, 6*time.Millisecond)
+		require.Between(t, "WAIT commands", countCommands(r.nodes[0], "WAIT"), 1, 4)
 	})
 }
 
@@ -196,9 +185,8 @@ func TestReplicas_SharedWait(t *testing.T) {
 func TestReplicas_WaitError(t *testing.T) {
 	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("wait")
-		if _, err := r.TryLock(t.Context(), "a"); !strings.Contains(fmt.Sprint(err), "WAIT: NOPERM") {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorContains(t, err, "WAIT: NOPERM")
 	})
 }
 
@@ -211,9 +199,9 @@ func TestTryLock_OneRoundTrip(t *testing.T) {
 		start := time.Now()
 		_, held := r.TryLock(t.Context(), "held")
 		_, list := r.TryLock(t.Context(), "list")
-		if !errors.Is(held, redlock.ErrTaken) || !errors.As(list, new(*redlock.ConfigError)) || time.Since(start) != 2*rtt {
-			t.Errorf("got %v and %v after %v", held, list, time.Since(start))
-		}
+		require.ErrorIs(t, held, redlock.ErrTaken)
+		requirelock.ConfigError(t, list, "resource")
+		require.Equal(t, "elapsed time", time.Since(start), 2*rtt)
 	})
 }
 
@@ -271,9 +259,8 @@ func TestUnlock_DeadlineWithNodeTimeout(t *testing.T) {
 		for deadline, want := range map[time.Duration]time.Duration{200: 250, 400: 400} {
 			start := time.Now()
 			err := lock.Unlock(withTimeout(t, deadline*time.Millisecond))
-			if took := time.Since(start); !errors.Is(err, redlock.ErrNoQuorum) || took > (want+1)*time.Millisecond {
-				t.Errorf("got %v after %v", err, took)
-			}
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.Between(t, "elapsed time", time.Since(start), 0, (want+1)*time.Millisecond)
 		}
 	})
 }
@@ -284,8 +271,7 @@ func TestForceUnlockAll_Deadline(t *testing.T) {
 		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()
 		_, err := r.ForceUnlockAll(withTimeout(t, 200*time.Millisecond), "a")
-		if took := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || took > 200*time.Millisecond {
-			t.Errorf("got %v after %v", err, took)
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Between(t, "elapsed time", time.Since(start), 0, 200*time.Millisecond)
 	})
 }

@@ -25,9 +25,7 @@ func TestConnectionsAreMadeAtTheFirstUseAndAreOneANodeHoweverManyCallersThereAre
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
-			if len(node.Conns()) != 0 {
-				t.Error("a connection was made before the first use")
-			}
+			require.Equal(t, "connections before the first use", len(node.Conns()), 0)
 		})
 		var calls sync.WaitGroup
 		for i := range 200 {
@@ -44,9 +42,7 @@ func TestConnectionsAreMadeAtTheFirstUseAndAreOneANodeHoweverManyCallersThereAre
 		calls.Wait()
 		synctest.Wait()
 		each(r.nodes, func(node *fakeredis.Node) {
-			if n := len(node.Conns()); n != 1 {
-				t.Errorf("a node has %d connections", n)
-			}
+			require.Equal(t, "connections", len(node.Conns()), 1)
 		})
 	})
 }
@@ -117,7 +113,7 @@ func TestANodeThatTakesNoMoreBytesHoldsUpNobodyAndVotesAgain(t *testing.T) {
 			r.mustUnlock(r.mustLock(r.Manager, fmt.Sprint(i)))
 		}
 		if took, more := time.Since(start), runtime.NumGoroutine()-goroutines; took != 0 || more > 2 {
-			t.Errorf("it took %v and %d goroutines", took, more)
+			t.Errorf("500 locks took %v and added %d goroutines, want no time and at most 2", took, more)
 		}
 		advance(10 * time.Second)
 		r.nodes[0].Blackhole(false)
@@ -142,17 +138,15 @@ func TestAReplyThatIsOutOfStepEndsTheConnectionAndIsNoGrant(t *testing.T) {
 					}
 					return a
 				})
-				lock, err := r.TryLock(t.Context(), "a")
+				_, err := r.TryLock(t.Context(), "a")
 				if broken == "$-1\r\n$-1\r\n" { // the first of the two is a good answer
-					if err != nil {
-						t.Error(err)
-					}
-				} else if !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Errorf("got %v, %v", lock, err)
+					require.NoError(t, err)
+				} else {
+					require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				}
 				advance(3 * time.Second)
 				if ids := r.nodes[0].Conns(); len(ids) != 1 || ids[0] == first {
-					t.Errorf("the connections are %v, the broken one was %d", ids, first)
+					t.Errorf("connections = %v, want one other than %d", ids, first)
 				}
 			})
 		})
@@ -172,7 +166,7 @@ func TestEachKindOfAnErrorIsAVoteOfItsOwn(t *testing.T) {
 			_, err := r.TryLock(t.Context(), "a")
 			_, misconfigured := errors.AsType[*redlock.ConfigError](err)
 			if !errors.Is(err, redlock.ErrNoQuorum) || misconfigured != (is != redlock.ErrNoQuorum) {
-				t.Errorf("%s: got %v", line, err)
+				t.Errorf("%s: TryLock = %v, want ErrNoQuorum with a %T", line, err, is)
 			}
 		})
 	}
@@ -193,14 +187,14 @@ func TestServersThatMustNotVoteAreRefusedAtConnection(t *testing.T) {
 				err := r.Ping(t.Context())
 				config, ok := errors.AsType[*redlock.ConfigError](err)
 				if !ok || !strings.HasPrefix(config.Field, "nodes[") || !strings.Contains(config.Msg, row.says) {
-					t.Errorf("got %v", err)
+					t.Errorf("Ping = %v, want a ConfigError for a node that contains %q", err, row.says)
 				}
 				r.mustLock(r.Manager, "a") // the other two are a majority
 				r.requireKeys("a", 2)
 				r.nodes[2].Kill()
 				_, err = r.TryLock(t.Context(), "b")
 				if !errors.Is(err, redlock.ErrNoQuorum) || strings.Contains(err.Error(), "hunter") {
-					t.Errorf("got %v", err)
+					t.Errorf("TryLock = %v, want ErrNoQuorum without the password", err)
 				}
 			})
 		})
@@ -213,10 +207,7 @@ func TestOfTwoNodesThatAreOneServerTheOtherMayVoteWhenTheFirstHasGone(t *testing
 		r.nodes[1].SetRunID(r.nodes[0].RunID())
 		r.nodes[1].KillClients()
 		advance(time.Second)
-		if err := r.Ping(t.Context()); err == nil || !strings.Contains(err.Error(), nodeAddress(0)) ||
-			!strings.Contains(err.Error(), nodeAddress(1)) {
-			t.Errorf("%v does not name both", err)
-		}
+		require.ErrorContains(t, r.Ping(t.Context()), nodeAddress(0), nodeAddress(1))
 		r.nodes[0].Kill()
 		advance(2 * time.Second)
 		r.mustLock(r.Manager, "a")
@@ -234,7 +225,7 @@ func TestAServerThatDoesNotTellItsRunIDVotesAndIsWarnedAboutOnce(t *testing.T) {
 			advance(3 * time.Second)
 		}
 		if got := strings.Count(log.String(), "run_id"); got != 1 {
-			t.Errorf("%d warnings: %s", got, log.String())
+			t.Errorf("got %d warnings, want 1:\n%s", got, &log)
 		}
 	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 }
@@ -249,16 +240,13 @@ func TestAGrantAnExtendAndAResumeCountWhenAllReplicasHaveConfirmedThem(t *testin
 		_, resumed := again.Resume(t.Context(), "a", lock.Token())
 		_, tried := r.TryLock(t.Context(), "b")
 		for _, err := range []error{lock.Extend(t.Context(), 0), resumed, tried} {
-			if !errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("with one of two replicas: got %v", err)
-			}
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		}
 		advance(time.Second)
 		r.requireKeys("b", 0)
 		node.SetReplicas(2, 0)
-		if _, err := again.Resume(t.Context(), "a", lock.Token()); err != nil {
-			t.Error(err)
-		}
+		_, err := again.Resume(t.Context(), "a", lock.Token())
+		require.NoError(t, err)
 		for _, c := range node.Commands() {
 			if c.Name == "WAIT" && c.Args[1] == "0" {
 				t.Error("a timeout of 0 blocks the connection for ever")
@@ -280,18 +268,14 @@ func TestANodesDialerOpensAllOfItsConnectionsWithinTwoSeconds(t *testing.T) {
 		}}}})
 		r.mustLock(r.Manager, "a")
 		ctx := withTimeout(t, time.Second)
-		_, _ = m.Lock(ctx, "a")                                       // one for commands, its witness, and one for releases
-		if _, err := m.ForceUnlockAll(t.Context(), "a"); err != nil { // one to look for keys
-			t.Error(err)
-		}
-		if n := dialled.Load(); n != 4 {
-			t.Errorf("it has dialled %d times", n)
-		}
+		_, _ = m.Lock(ctx, "a")                      // one for commands, its witness, and one for releases
+		_, err := m.ForceUnlockAll(t.Context(), "a") // one for SCAN
+		require.NoError(t, err)
+		require.Equal(t, "dials", dialled.Load(), 4)
 		r.nodes[0].KillClients()
 		start := time.Now()
-		if err := m.Ping(t.Context()); err == nil || time.Since(start) > 2*time.Second {
-			t.Errorf("got %v after %v", err, time.Since(start))
-		}
+		require.ErrorIs(t, m.Ping(t.Context()), redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 2*time.Second)
 	})
 }
 
@@ -302,9 +286,8 @@ func TestAUsersClientWhoseServerIsAwayVotesAgainAndLeavesNoKey(t *testing.T) {
 		r.nodes[1].Pause()
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a")
-		if took := time.Since(start); !errors.Is(err, redlock.ErrNoQuorum) || took > 4*time.Second {
-			t.Errorf("got %v after %v", err, took)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
 		advance(10 * time.Second)
 		r.clearFaults(0)
 		r.clearFaults(1)
@@ -331,9 +314,8 @@ func TestAUsersClientWhoseDialerHangsHasNoVoteAndHoldsNobodyUp(t *testing.T) {
 		for range 3 {
 			start := time.Now()
 			_, err := m.TryLock(t.Context(), "a")
-			if took := time.Since(start); took > 4*time.Second || !errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("got %v after %v", err, took)
-			}
+			require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		}
 		hangs.Store(false)
 	})
@@ -347,9 +329,8 @@ func TestAServerThatHasBecomeAReplicaDoesNotVoteThroughAUsersClient(t *testing.T
 		r.nodes[0].Start()
 		r.nodes[1].Kill()
 		advance(20 * time.Second)
-		if lock, err := r.TryLock(t.Context(), "a"); err == nil {
-			t.Errorf("won with one master and a replica of three: %v", lock)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		r.nodes[0].SetRole("master")
 	})
 }
@@ -368,14 +349,14 @@ func TestTwoUsersClientsThatHaveComeToLeadToOneServerAreNotTwoVotes(t *testing.T
 			nodes = append(nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i), Dialer: dial})))
 		}
 		mine := r.newManager(redlock.Config{Nodes: nodes})
-		require.NoError(r.t, mine.Ping(t.Context()))
+		require.NoError(t, mine.Ping(t.Context()))
 		r.nodes[1].FailWith("set", "OOM command not allowed when used memory > 'maxmemory'.")
 		r.mustLock(r.Manager, "a") // on the first and the third
 		r.nodes[1].FailWith("set", "")
 		moved.Store(true)
 		r.nodes[0].KillClients() // of the user's client, too
 		if second, err := mine.TryLock(t.Context(), "a"); err == nil {
-			t.Errorf("one node of three has given away a lock that is held: %v", second)
+			t.Errorf("TryLock = %v with one server of three, want an error", second)
 		}
 	})
 }
@@ -388,8 +369,6 @@ func TestAUsersClientWithoutATimeoutLosesOneConnectionAtMostToASilentServer(t *t
 		r.nodes[0].Pause()
 		_, _ = m.TryLock(t.Context(), "a")
 		advance(time.Minute)
-		if n := client.PoolStats().TotalConns; n > 1 {
-			t.Errorf("%d connections of the pool wait for it", n)
-		}
+		require.Between(t, "connections of the pool", client.PoolStats().TotalConns, 0, 1)
 	})
 }

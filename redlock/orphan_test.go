@@ -31,17 +31,17 @@ func TestACallerThatIsCancelledAfterAnyMessageLeavesNoKey(t *testing.T) {
 				r.net.OnMessage(nil)
 				if err == nil {
 					if err := lock.Unlock(ctx); err != nil && !errors.Is(err, context.Canceled) {
-						t.Errorf("k=%d: unlock: %v", k, err)
+						t.Errorf("canceled at message %d: Unlock = %v, want nil or Canceled", k, err)
 					}
 				} else if !errors.Is(err, context.Canceled) {
-					t.Errorf("k=%d: got %v", k, err)
+					t.Errorf("canceled at message %d: Lock = %v, want nil or Canceled", k, err)
 				}
 				advance(cleanupTime)
 				r.requireKeys("a", 0)
 			})
 			if !cancelled {
 				if k < 5*n {
-					t.Fatalf("only %d messages were seen", k)
+					t.Fatalf("Lock exchanged %d messages, want at least %d", k, 5*n)
 				}
 				break
 			}
@@ -72,7 +72,7 @@ func TestAnAcquireWhoseConnectionIsCutLeavesNoKey(t *testing.T) {
 				if lock, err := r.TryLock(t.Context(), "a", redlock.WithTTL(time.Minute)); err == nil {
 					r.mustUnlock(lock) // a user's client may have asked again
 				} else if !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Errorf("got %v", err)
+					t.Errorf("TryLock = %v, want nil or ErrNoQuorum", err)
 				}
 				advance(2 * cleanupTime)
 				r.requireKeys("a", 0)
@@ -110,9 +110,8 @@ func TestAnAcquireThatIsExecutedAfterItsReleaseIsReleasedAgain(t *testing.T) {
 					}
 					execute = append(execute, executeLate(node, true))
 				}
-				if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Errorf("got %v", err)
-				}
+				_, err := r.TryLock(t.Context(), "a")
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				advance(5 * time.Second) // the connections have been given up and remade
 				r.requireKeys("a", 0)
 				execute[0]()
@@ -129,16 +128,13 @@ func TestALateReleaseOfAFailedAttemptTakesNothingFromTheNext(t *testing.T) {
 		r.nodes[0].Deny("client|kill")
 		r.connect()
 		execute := executeLate(r.nodes[0], false)
-		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		advance(5 * time.Second) // its connection has been given up, its release behind it
 		lock := r.mustLock(r.Manager, "a")
 		execute()
 		advance(10 * time.Second)
-		if got := r.nodes[0].Get("a"); got != lock.Token() {
-			t.Errorf("the node has %q, not the lock's token", got)
-		}
+		require.Equal(t, "GET a", r.nodes[0].Get("a"), lock.Token())
 	})
 }
 
@@ -153,9 +149,8 @@ func TestAReleaseNeverOvertakesItsAcquire(t *testing.T) {
 				}
 				each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(late, 0) })
 				ctx := withTimeout(t, 250*time.Millisecond)
-				if _, err := r.TryLock(ctx, "a", redlock.WithTTL(time.Minute)); !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Fatalf("got %v", err)
-				}
+				_, err := r.TryLock(ctx, "a", redlock.WithTTL(time.Minute))
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				advance(2 * cleanupTime)
 				r.requireKeys("a", 0)
 			})
@@ -169,9 +164,8 @@ func TestAStoppedServerThatExecutesWhatItHasBufferedKeepsNoKey(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				r.connect()
 				each(r.nodes[:2], (*fakeredis.Node).Pause)
-				if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-					t.Errorf("got %v", err)
-				}
+				_, err := r.TryLock(t.Context(), "a")
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				advance(stopped)
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
 				advance(cleanupTime)
@@ -208,9 +202,8 @@ func TestAReleaseThatIsLostIsAskedForAgain(t *testing.T) {
 			a.Drop = c.Conn == first && strings.HasPrefix(c.Name, "EVAL")
 			return a
 		})
-		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		r.requireKeys("a", 1)
 		advance(2 * cleanupTime)
 		r.requireKeys("a", 0)
@@ -222,14 +215,11 @@ func TestACancelledCallWithAGivenTokenLeavesNoKeyAndCanBeRepeated(t *testing.T) 
 		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(20*time.Millisecond, 20*time.Millisecond) })
 		_, err := r.TryLock(withTimeout(t, 10*time.Millisecond), "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded)
 		advance(cleanupTime)
 		r.requireKeys("a", 0)
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); err != nil {
-			t.Errorf("again: got %v", err)
-		}
+		_, err = r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.NoError(t, err)
 	})
 }
 
@@ -237,9 +227,7 @@ func TestLockWithAGivenTokenWaitsForASlowFirstConnection(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(50*time.Millisecond, 50*time.Millisecond) })
 		lock, err := r.Lock(withTimeout(t, 5*time.Second), "a", redlock.WithToken("mine"))
-		if err != nil {
-			t.Fatalf("got %v", err)
-		}
+		require.NoError(t, err)
 		r.mustUnlock(lock)
 	})
 }
@@ -254,9 +242,8 @@ func TestAFailedTryForgetsNothingThatAnEarlierUseOfItsTokenHasLeft(t *testing.T)
 		refuse("LOADING Redis is loading the dataset in memory")
 		r.mustUnlock(first)
 		r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Minute))
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)); err == nil {
-			t.Fatal("somebody else has it")
-		}
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second))
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		advance(10 * time.Second)
 		refuse("")
 		advance(10 * time.Second)
@@ -294,8 +281,6 @@ func TestANodeThatComesBackGetsHundredsOfOwedReleasesAtOnce(t *testing.T) {
 		}
 		r.nodes[0].Start()
 		advance(2 * time.Second) // go-redis caches dial errors for a second, and the next probe follows within one
-		if left := len(r.nodes[0].Keys()); left > 0 {
-			t.Errorf("%d keys are left", left)
-		}
+		require.Equal(t, "remaining keys", len(r.nodes[0].Keys()), 0)
 	})
 }

@@ -65,11 +65,10 @@ func TestFallback_Recovers(t *testing.T) {
 		advance(time.Minute)
 		r.clearFaults(0)
 		advance(32 * time.Second)
-		if state, err := r.Inspect(t.Context(), "a"); state.Waiting != 1 {
-			t.Errorf("Inspect = %v, %v; want a waiter", state, err)
-		}
+		state, err := r.Inspect(t.Context(), "a")
+		require.Equal(t, "state.Waiting", state.Waiting, 1)
 		if n := strings.Count(log.String(), "refuses the queue"); n != 1 {
-			t.Errorf("got %d warnings:\n%s", n, &log)
+			t.Errorf("got %d warnings, want 1:\n%s", n, &log)
 		}
 	})
 }
@@ -91,9 +90,9 @@ func TestFallback_NoStarvation(t *testing.T) {
 				p.setDistance(4 * time.Millisecond)
 				far := c.loop(ctx, p.Manager, opts...)
 				c.loops.Wait()
-				if all := c.turns.Load(); all < 200 || near.Load() < 5 || far.Load() < 3 {
-					t.Errorf("of %d turns, the near process had %d and the far one %d", all, near.Load(), far.Load())
-				}
+				requireAtLeast(t, "turns", c.turns.Load(), 200)
+				requireAtLeast(t, "turns of the near process", near.Load(), 5)
+				requireAtLeast(t, "turns of the far process", far.Load(), 3)
 			})
 		})
 	}
@@ -155,9 +154,8 @@ func TestOutsider_Subscriber(t *testing.T) {
 				}
 			}
 			c.loops.Wait()
-			if old.turns.Load() < 3 || c.turns.Load() < 200 {
-				t.Errorf("beside %d processes with %d turns, it had %d", processes, c.turns.Load(), old.turns.Load())
-			}
+			requireAtLeast(t, fmt.Sprintf("turns of the outsider beside %d processes", processes), old.turns.Load(), 3)
+			requireAtLeast(t, "turns of the queue", c.turns.Load(), 200)
 		})
 	}
 }
@@ -174,9 +172,8 @@ func TestOutsider_Poller(t *testing.T) {
 			c.loop(ctx, r.newProcess(redlock.Config{}).Manager)
 		}
 		c.loops.Wait()
-		if poller.turns.Load() < 4 || c.turns.Load() < 250 {
-			t.Errorf("beside %d turns, it had %d", c.turns.Load(), poller.turns.Load())
-		}
+		requireAtLeast(t, "turns of the poller", poller.turns.Load(), 4)
+		requireAtLeast(t, "turns of the queue", c.turns.Load(), 250)
 	})
 }
 
@@ -224,9 +221,7 @@ func TestOutsider_PauseEnds(t *testing.T) {
 		advance(100 * time.Millisecond)
 		disturb(ctx, r, c)
 		c.loops.Wait()
-		if turns := c.turns.Load(); turns < 300 {
-			t.Errorf("%d turns of a possible 400", turns)
-		}
+		requireAtLeast(t, "turns of a possible 400", c.turns.Load(), 300)
 	})
 }
 
@@ -239,8 +234,6 @@ func TestOutsider_GivenToken(t *testing.T) {
 		advance(time.Second)
 		r.mustUnlock(held)
 		c.loops.Wait()
-		if turns := c.turns.Load(); turns < 399 {
-			t.Errorf("%d turns of a possible 400", turns)
-		}
+		requireAtLeast(t, "turns of a possible 400", c.turns.Load(), 399)
 	})
 }

@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -193,9 +192,7 @@ func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 		_ = try() // the manager learns of the waiter
 		require.NoError(t, held.Unlock(t.Context()))
 		for start := time.Now(); try() != nil; {
-			if time.Since(start) > 1500*time.Millisecond {
-				t.Fatal("the lock stays unused")
-			}
+			require.Between(t, "elapsed time", time.Since(start), 0, 1500*time.Millisecond)
 		}
 	})
 }
@@ -211,9 +208,7 @@ func TestQueue_OfferLostAfterReset(t *testing.T) {
 		live := enqueue(r, 1)[0]
 		r.mustUnlock(held)
 		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); advance(time.Millisecond) {
-			if time.Since(start) > 1500*time.Millisecond {
-				t.Fatal("the queue was not reset")
-			}
+			require.Between(t, "elapsed time", time.Since(start), 0, 1500*time.Millisecond)
 		}
 		n.Do("ZADD", queue, "1", frozen) // it has rejoined, and misses its offer
 		requireTurn(r, live, 300*time.Millisecond)
@@ -277,7 +272,7 @@ func TestQueue_Uncontended(t *testing.T) {
 		r.setRoundTrip(rtt)
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			if slices.Contains(c.Args, "join") || c.Name == "SUBSCRIBE" {
-				t.Errorf("got %s %q", c.Name, c.Args)
+				t.Errorf("the node received %s %q, want no use of the queue", c.Name, c.Args)
 			}
 			return fakeredis.Action{}
 		})
@@ -404,12 +399,9 @@ func TestQueue_Cost(t *testing.T) {
 				requests, turns := r.commandCount(), c.turns.Load()
 				c.loops.Wait()
 				requests, turns = r.commandCount()-requests, c.turns.Load()-turns
-				if perTurn := float64(requests) / float64(turns); perTurn > 8 || turns < 90 {
-					t.Errorf("%d turns took %.1f requests each", turns, perTurn)
-				}
-				if passed := c.mostPassed.Load(); passed > int64(2*processes) {
-					t.Errorf("a waiter was passed %d times", passed)
-				}
+				requireAtLeast(t, "turns", turns, 90)
+				require.Between(t, "requests per turn", float64(requests)/float64(turns), 0, 8)
+				require.Between(t, "turns that passed one waiter", c.mostPassed.Load(), 0, int64(2*processes))
 			})
 		})
 	}
@@ -432,9 +424,8 @@ func TestQueue_ImpatientCallers(t *testing.T) {
 		c.loops.Wait()
 		var turns int64
 		each(own, func(n *atomic.Int64) { turns += n.Load() })
-		if turns < c.turns.Load()/8 {
-			t.Errorf("the manager had %d of %d turns", turns, c.turns.Load())
-		}
+		requireAtLeast(t, "turns", c.turns.Load(), 40)
+		requireAtLeast(t, "turns of the impatient manager", turns, c.turns.Load()/8)
 	})
 }
 
@@ -459,9 +450,8 @@ func TestTryLock_Barging(t *testing.T) {
 		held := r.mustLock(r.Manager, "a")
 		enqueue(r, 1)[0].freeze()
 		r.mustUnlock(held)
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithoutBarging()); !errors.Is(err, redlock.ErrTaken) {
-			t.Errorf("WithoutBarging: got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a", redlock.WithoutBarging())
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		r.mustLock(r.Manager, "a")
 		r.mustLock(r.Manager, "b", redlock.WithoutBarging())
 	})
@@ -495,8 +485,8 @@ func TestInspect_ManyWaiters(t *testing.T) {
 		}
 		settleWaiters()
 		state, err := r.Inspect(t.Context(), "a")
-		if err != nil || state.Waiting != 200 || len(state.Waiters) < 50 {
-			t.Errorf("Inspect lists %d of %d waiters, with the error %v", len(state.Waiters), state.Waiting, err)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "Waiting", state.Waiting, 200)
+		require.Between(t, "len(Waiters)", len(state.Waiters), 50, 200)
 	})
 }

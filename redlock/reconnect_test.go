@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -180,9 +179,8 @@ func TestUnlock_Deadline(t *testing.T) {
 		r.nodes[0].Pause()
 		s := time.Now()
 		err := l.Unlock(withTimeout(t, 100*time.Millisecond))
-		if time.Since(s) > 350*time.Millisecond || !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Error(time.Since(s), err)
-		}
+		require.Between(t, "elapsed time", time.Since(s), 0, 350*time.Millisecond)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 	})
 }
 
@@ -192,12 +190,8 @@ func TestDefaults_DemotedMaster(t *testing.T) {
 		r.connect()
 		r.net.Redirect("10.0.0.1:6379", r.net.Start(t, "10.0.0.9:6379"))
 		r.nodes[0].Demote()
-		if l, err := r.TryLock(t.Context(), "a"); err != nil {
-			t.Error(err)
-		} else {
-			r.mustUnlock(l)
-		}
-		r.Close(t.Context())
+		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		_ = r.Close(t.Context()) // it may report the demoted master
 	})
 }
 

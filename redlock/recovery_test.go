@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -94,9 +95,7 @@ func (a *application) work(ctx context.Context, n int) (stop func()) {
 func requireRecovery(r *rig, m *redlock.Manager) {
 	r.t.Helper()
 	lock, err := m.Lock(withTimeout(r.t, 2*time.Second), "recovered", redlock.WithWait(time.Minute))
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, err)
 	r.mustUnlock(lock)
 }
 
@@ -107,13 +106,10 @@ func TestRecovery_Demoted(t *testing.T) {
 		a.fillPools(t.Context())
 		r.nodes[0].Demote()
 		before := a.dials.Load()
-		if _, err := a.TryLock(t.Context(), "a"); err == nil {
-			t.Fatal("a replica granted the lock")
-		}
+		_, err := a.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		advance(5 * time.Second)
-		if n := a.dials.Load() - before; n > 20 {
-			t.Errorf("%d new connections in 5s", n)
-		}
+		require.Between(t, "new connections in 5s", a.dials.Load()-before, 0, 20)
 		r.net.Redirect(nodeAddress(0), r.nodes[1])
 		requireRecovery(r, a.Manager)
 	})
@@ -135,12 +131,11 @@ func TestRecovery_PausedWrites(t *testing.T) {
 		for range 80 {
 			advance(100 * time.Millisecond)
 			if n := a.inUse(); n > 5 {
-				t.Fatalf("%d connections are in use", n)
+				t.Fatalf("%d connections are in use, want at most 5", n)
 			}
 			start := time.Now()
-			if err := a.client.Get(t.Context(), "x").Err(); !errors.Is(err, redis.Nil) || time.Since(start) > 5*rtt {
-				t.Fatalf("the application's read returned %v after %v", err, time.Since(start))
-			}
+			require.ErrorIs(t, a.client.Get(t.Context(), "x").Err(), redis.Nil)
+			require.Between(t, "elapsed time", time.Since(start), 0, 5*rtt)
 		}
 		stop()
 		close(unpaused)
@@ -149,9 +144,8 @@ func TestRecovery_PausedWrites(t *testing.T) {
 		advance(time.Second)
 		before := r.commandCount()
 		advance(5 * time.Second)
-		if n := r.commandCount() - before; n > 5*50 || len(r.nodes[0].Keys()) > 0 {
-			t.Errorf("an idle manager sent %d commands in 5s, and the keys are %q", n, r.nodes[0].Keys())
-		}
+		require.Between(t, "commands of an idle manager in 5s", r.commandCount()-before, 0, 5*50)
+		require.Equal(t, "remaining keys", len(r.nodes[0].Keys()), 0)
 	})
 }
 
@@ -165,7 +159,7 @@ func TestRecovery_Frozen(t *testing.T) {
 		for range 100 {
 			advance(100 * time.Millisecond)
 			if n := a.inUse(); n > 5 {
-				t.Fatalf("%d connections are in use", n)
+				t.Fatalf("%d connections are in use, want at most 5", n)
 			}
 		}
 		stop()
@@ -192,9 +186,7 @@ func TestRecovery_DroppedConnections(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if took := time.Since(start); took > 20*rtt {
-			t.Errorf("concurrent calls took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(start), 0, 20*rtt)
 		r.nodes[0].KillClients()
 	})
 }
@@ -220,9 +212,7 @@ func TestRecovery_Limiter(t *testing.T) {
 		refusing.Store(true)
 		time.AfterFunc(1800*time.Millisecond, func() { refusing.Store(false) })
 		r.mustUnlock(r.mustLock(a.Manager, "a"))
-		if countCommands(r.nodes[0], "SCRIPT") != handshakes {
-			t.Error("the node has reconnected")
-		}
+		require.Equal(t, "SCRIPT commands", countCommands(r.nodes[0], "SCRIPT"), handshakes)
 	})
 }
 
@@ -248,9 +238,7 @@ func TestRecovery_StaleReads(t *testing.T) {
 	}, func(t *testing.T, r *rig, call func(context.Context, *rig, *redlock.Lock) error) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].Demote()
-		if err := call(t.Context(), r, lock); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Errorf("error = %v, want ErrNoQuorum", err)
-		}
+		require.ErrorIs(t, call(t.Context(), r, lock), redlock.ErrNoQuorum)
 		r.nodes[0].SetRole("master")
 	})
 }
@@ -263,9 +251,7 @@ func TestRecovery_RefusedCommands(t *testing.T) {
 		_ = lock.Unlock(t.Context())
 		before := countCommands(r.nodes[0], "PING")
 		advance(5 * time.Second)
-		if n := countCommands(r.nodes[0], "PING") - before; n > 55 {
-			t.Errorf("%d handshakes in 5s", n)
-		}
+		require.Between(t, "handshakes in 5s", countCommands(r.nodes[0], "PING")-before, 1, 55)
 	})
 }
 
@@ -298,9 +284,7 @@ func TestRecovery_NoTimeout(t *testing.T) {
 			requireRecovery(r, a.Manager)
 			advance(6 * time.Second)
 		}
-		if n := a.inUse(); n > 0 {
-			t.Errorf("%d connections are in use", n)
-		}
+		require.Equal(t, "connections in use", a.inUse(), 0)
 	})
 }
 
@@ -310,7 +294,7 @@ func TestRecovery_HookExpectsKey(t *testing.T) {
 		a := newApplication(r, redis.Options{})
 		a.client.AddHook(beforeEach(func(cmd redis.Cmder) {
 			if strings.HasPrefix(cmd.Name(), "eval") && len(cmd.Args()) < 4 {
-				t.Errorf("the hook got %q", cmd.Args())
+				t.Errorf("the hook got %q, want an argument after numkeys", cmd.Args())
 			}
 		}))
 		r.nodes[0].Pause()

@@ -15,6 +15,7 @@ import (
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -24,26 +25,19 @@ func TestUnlockSaysWhatBecameOfTheLock(t *testing.T) {
 		r.nodes[0].FlushAll()
 		r.mustUnlock(lock) // nothing to delete on one node is not "not held"
 		each(r.nodes, (*fakeredis.Node).Pause)
-		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrReleased) || !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("the second one got %v", err)
-		}
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrReleased, redlock.ErrNotHeld)
 		each(r.nodes, (*fakeredis.Node).Resume)
 
 		lock = r.mustLock(r.Manager, "stolen")
 		each(r.nodes[:3], func(node *fakeredis.Node) { node.Set("stolen", "thief", 0) })
-		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrLost) || !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
 		synctest.Wait()
-		if r.nodes[0].Get("stolen") != "thief" || r.nodes[4].Exists("stolen") {
-			t.Error("the thief's key is gone, or ours is not")
-		}
+		require.Equal(t, "GET stolen on node 0", r.nodes[0].Get("stolen"), "thief")
+		require.Equal(t, "EXISTS stolen on node 4", r.nodes[4].Exists("stolen"), false)
 
 		lock = r.mustLock(r.Manager, "expired")
 		advance(time.Until(lock.Until()))
-		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrExpired) || !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrExpired, redlock.ErrNotHeld)
 	})
 }
 
@@ -55,9 +49,8 @@ func TestAnUnlockWithoutAQuorumCanBeAskedAgain(t *testing.T) {
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], fault)
-		if err := lock.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) || lock.Valid() {
-			t.Fatalf("got %v, and the lock is valid: %v", err, lock.Valid())
-		}
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
+		require.Equal(t, "Valid", lock.Valid(), false)
 		r.clearFaults(0)
 		r.clearFaults(1)
 		advance(5 * time.Second)
@@ -75,12 +68,8 @@ func TestUnlockWorksWithAContextThatHasEnded(t *testing.T) {
 		lock := r.mustLock(r.Manager, "b")
 		each(r.nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
-		if err := lock.Unlock(ended); !errors.Is(err, redlock.ErrNoQuorum) || !errors.Is(err, context.Canceled) {
-			t.Errorf("got %v", err)
-		}
-		if took := time.Since(start); took != 250*time.Millisecond {
-			t.Errorf("it took %v, not the node timeout", took)
-		}
+		require.ErrorIs(t, lock.Unlock(ended), redlock.ErrNoQuorum, context.Canceled)
+		require.Equal(t, "elapsed time", time.Since(start), 250*time.Millisecond)
 	})
 }
 
@@ -93,21 +82,18 @@ func TestUnlockMarksTheLockAsOverBeforeItAsksAndOthersWaitForItsAnswer(t *testin
 			go func() { ended <- lock.Unlock(t.Context()) }()
 		}
 		synctest.Wait()
-		if lock.Valid() || !errors.Is(lock.Err(), redlock.ErrReleased) || len(ended) > 0 {
-			t.Errorf("Err is %v while the nodes are asked, and %d calls have returned", lock.Err(), len(ended))
-		}
+		requirelock.Ended(t, lock, redlock.ErrReleased)
+		require.Equal(t, "calls that returned before the nodes replied", len(ended), 0)
 		r.requireKeys("a", 3)
 		succeeded := 0
 		for range 5 {
 			if err := <-ended; err == nil {
 				succeeded++
 			} else if !errors.Is(err, redlock.ErrReleased) {
-				t.Errorf("got %v", err)
+				t.Errorf("Unlock = %v, want nil or ErrReleased", err)
 			}
 		}
-		if succeeded != 1 {
-			t.Errorf("%d of five have unlocked it", succeeded)
-		}
+		require.Equal(t, "successful calls of Unlock", succeeded, 1)
 	})
 }
 
@@ -115,9 +101,7 @@ func TestAfterCloseEveryCallReturnsErrClosedAndNothingIsLeft(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.setKeys(0, 0, 0)
 		resumed, err := r.Resume(t.Context(), "a", "mine")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		lock := r.mustLock(r.Manager, "b")
 		for range 2 {
 			require.NoError(t, r.Close(t.Context()))
@@ -129,19 +113,16 @@ func TestAfterCloseEveryCallReturnsErrClosedAndNothingIsLeft(t *testing.T) {
 		errs["Extend"], errs["Unlock"] = lock.Extend(t.Context(), 0), lock.Unlock(t.Context())
 		for name, err := range errs {
 			if !errors.Is(err, redlock.ErrClosed) {
-				t.Errorf("%s: got %v", name, err)
+				t.Errorf("%s = %v, want ErrClosed", name, err)
 			}
 		}
-		if lock.Err() != redlock.ErrReleased || resumed.Err() != redlock.ErrReleased {
-			t.Errorf("the locks are over with %v and %v", lock.Err(), resumed.Err())
-		}
+		require.Equal(t, "Err", lock.Err(), redlock.ErrReleased)
+		require.Equal(t, "resumed.Err", resumed.Err(), redlock.ErrReleased)
 		if r.clients == nil && len(r.nodes[0].Conns()) != 0 {
 			t.Error("a connection is left")
 		}
 		for _, client := range r.clients {
-			if err := client.Ping(t.Context()).Err(); err != nil {
-				t.Errorf("a client that the user brought: %v", err)
-			}
+			require.NoError(t, client.Ping(t.Context()).Err())
 		}
 	})
 }
@@ -165,7 +146,7 @@ func TestCloseEndsTheCallsInProgressAndLeavesNoKeyOfThem(t *testing.T) {
 		for name, call := range calls {
 			ended.Go(func() {
 				if err := call(context.Background()); !errors.Is(err, redlock.ErrClosed) {
-					t.Errorf("%s: got %v", name, err)
+					t.Errorf("%s = %v, want ErrClosed", name, err)
 				}
 			})
 		}
@@ -187,18 +168,16 @@ func TestCloseWaitsForKeysWhileItsContextLastsAndNamesTheNodes(t *testing.T) {
 		go func() {
 			sleep(time.Millisecond)
 			if err := r.Close(context.Background()); err != nil {
-				t.Errorf("the second one got %v", err)
+				t.Errorf("the second Close = %v, want nil", err)
 			}
 			second <- time.Since(start)
 		}()
 		err := r.Close(withTimeout(t, time.Second))
 		took := time.Since(start)
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(fmt.Sprint(err), "10.0.0.1:6379") {
-			t.Errorf("got %v", err)
-		}
-		if took < time.Second || took > 1500*time.Millisecond || <-second < took {
-			t.Errorf("it took %v, and the second one has not waited for it", took)
-		}
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorContains(t, err, "10.0.0.1:6379")
+		require.Between(t, "duration of the first Close", took, time.Second, 1500*time.Millisecond)
+		requireAtLeast(t, "duration of the second Close", <-second, took)
 	})
 }
 
@@ -253,7 +232,7 @@ func TestCloseWaitsForNoCodeOfTheUsersBeyondItsContext(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			start := time.Now()
 			if err := m.Close(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > time.Second {
-				t.Errorf("%s: got %v after %v", name, err, time.Since(start))
+				t.Errorf("%s: Close = %v after %v, want DeadlineExceeded within 1s", name, err, time.Since(start))
 			}
 			cancel()
 		}
@@ -281,10 +260,9 @@ func TestCloseWithoutADeadlineTakesTwoSecondsAtMostAndNamesTheNodesThatDidNotCon
 					defer time.AfterFunc(time.Minute, cancel).Stop()
 					start := time.Now()
 					err := r.Close(ctx)
-					if took := time.Since(start); took > 2*time.Second || !strings.Contains(fmt.Sprint(err), nodeAddress(0)) ||
-						strings.Contains(fmt.Sprint(err), nodeAddress(1)) {
-						t.Errorf("got %v after %v", err, took)
-					}
+					require.Between(t, "elapsed time", time.Since(start), 0, 2*time.Second)
+					require.ErrorContains(t, err, nodeAddress(0))
+					require.Equal(t, "the error names a healthy node", strings.Contains(err.Error(), nodeAddress(1)), false)
 				})
 			})
 		}
@@ -296,7 +274,7 @@ func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		defer func() {
 			if recover() == nil {
-				t.Error("Extend took a nil context")
+				t.Error("Extend accepted a nil context, want a panic")
 			}
 			require.NoError(t, r.Close(t.Context()))
 		}()

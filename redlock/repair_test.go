@@ -87,9 +87,7 @@ func TestRepair_IdleClient(t *testing.T) {
 		advance(time.Second)
 		before := r.commandCount()
 		advance(time.Minute)
-		if sent := r.nodes[0].Commands()[before:]; len(sent) > 0 {
-			t.Errorf("an idle manager sent %v", sent)
-		}
+		require.Equal(t, "commands of an idle manager", r.commandCount()-before, 0)
 	})
 }
 
@@ -102,9 +100,7 @@ func TestRepair_NodeReturns(t *testing.T) {
 		}
 		r.nodes[0].StartEmpty()
 		advance(10 * time.Millisecond)
-		if n := len(r.nodes[0].Keys()); n > locks/2 {
-			t.Errorf("%d keys were repaired within 10ms", n)
-		}
+		require.Between(t, "keys repaired within 10ms", len(r.nodes[0].Keys()), 0, locks/2)
 		advance(time.Second)
 		if n := len(r.nodes[0].Keys()); n != locks {
 			t.Errorf("%d keys were repaired, want %d", n, locks)
@@ -124,9 +120,8 @@ func TestRepair_LostLock(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		lose(r)
 		advance(5 * time.Second)
-		if err := lock.Err(); !errors.Is(err, redlock.ErrLost) || r.nodes[0].Exists("a") {
-			t.Errorf("got %v, want ErrLost and no key", err)
-		}
+		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
+		require.Equal(t, "EXISTS a on node 0", r.nodes[0].Exists("a"), false)
 	})
 }
 
@@ -193,7 +188,7 @@ func TestSimulation_Revival(t *testing.T) {
 			}
 			advance(15 * time.Second) // for the keys of a given token to expire too
 			if err := lock.Err(); !errors.Is(err, redlock.ErrNotHeld) {
-				t.Errorf("seed %d: Err = %v", seed, err)
+				t.Errorf("seed %d: Err = %v, want ErrNotHeld", seed, err)
 			}
 		})
 	})

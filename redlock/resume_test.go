@@ -3,7 +3,6 @@ package redlock_test
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"testing"
 	"time"
@@ -17,20 +16,17 @@ func TestALockIsResumedByItsResourceAndToken(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.setKeys(8*time.Second, 8*time.Second, 8*time.Second)
 		lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithCarry("carried"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !lock.Valid() || lock.Token() != "mine" || lock.TTL() != 10*time.Second || lock.Carry() != "carried" {
-			t.Errorf("got %v", lock)
-		}
+		require.NoError(t, err)
+		require.Equal(t, "Valid", lock.Valid(), true)
+		require.Equal(t, "Token", lock.Token(), "mine")
+		require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
+		require.Equal(t, "Carry", lock.Carry(), "carried")
 		if held := r.Held(); !slices.Contains(held, lock) {
-			t.Errorf("the manager holds %v", held)
+			t.Errorf("Held = %v, want the resumed lock", held)
 		}
 		require.NoError(t, lock.Extend(t.Context(), 0))
 		advance(0) // a majority is enough for Extend
-		if left := r.nodes[0].PTTL("a"); left != 10*time.Second {
-			t.Errorf("the node keeps it for %v", left)
-		}
+		require.Equal(t, "PTTL", r.nodes[0].PTTL("a"), 10*time.Second)
 		r.mustUnlock(lock)
 		advance(time.Second)
 		r.requireKeys("a", 0)
@@ -57,16 +53,13 @@ func TestAResumedLockIsValidForWhatAMajorityKeepsCountedFromTheQuestion(t *testi
 			each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 100*time.Millisecond) })
 			start := time.Now()
 			lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithTTL(20*time.Second))
-			switch {
-			case err != nil:
-				t.Error(err)
-			case row.want == 0:
-				if lock.TTL() != 0 || !lock.Until().IsZero() || lock.Remaining() != math.MaxInt64 {
-					t.Errorf("%v: got %v", row.kept, lock)
-				}
-			case lock.Until().Sub(start) != row.want*time.Second*9/10-1002*time.Millisecond:
-				t.Errorf("%v: until %v", row.kept, lock.Until().Sub(start))
+			require.NoError(t, err)
+			if row.want == 0 {
+				requireNoExpiry(t, lock)
+				return
 			}
+			want := row.want*time.Second*9/10 - 1002*time.Millisecond
+			require.Equal(t, fmt.Sprint("validity with the TTLs ", row.kept), lock.Until().Sub(start), want)
 		})
 	}
 }
@@ -85,11 +78,11 @@ func TestALockThatAMajorityDoesNotKeepUnderTheTokenIsNotHeld(t *testing.T) {
 			before := fmt.Sprint(r.nodes[0].Do("DUMP", "a"), r.nodes[1].Do("DUMP", "a"), r.nodes[2].Do("DUMP", "a"))
 			_, err := r.Resume(t.Context(), "a", "mine")
 			if !errors.Is(err, redlock.ErrNotHeld) || errors.Is(err, redlock.ErrExpired) || errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("%s: got %v", name, err)
+				t.Errorf("%s: Resume = %v, want ErrNotHeld only", name, err)
 			}
 			advance(time.Second)
 			if fmt.Sprint(r.nodes[0].Do("DUMP", "a"), r.nodes[1].Do("DUMP", "a"), r.nodes[2].Do("DUMP", "a")) != before {
-				t.Errorf("%s: what a node has was changed", name)
+				t.Errorf("%s: Resume changed a key", name)
 			}
 		}
 	})
@@ -100,13 +93,11 @@ func TestMissingAnswersThatCouldChangeWhetherALockIsHeldAreNoQuorum(t *testing.T
 		r.setKeys(time.Minute, -1, time.Minute)
 		r.nodes[2].Kill()
 		_, err := r.Resume(t.Context(), "a", "mine")
-		if !errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("got %v", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.NotErrorIs(t, err, redlock.ErrNotHeld)
 		r.setKeys(-1)
-		if _, err := r.Resume(t.Context(), "a", "mine"); !errors.Is(err, redlock.ErrNotHeld) {
-			t.Errorf("whatever the third would say: got %v", err)
-		}
+		_, err = r.Resume(t.Context(), "a", "mine")
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
 	})
 }
 
@@ -122,11 +113,11 @@ func TestATokenThatThisManagerHoldsIsAlreadyHeldWithoutAskingAnybody(t *testing.
 		_, waited := r.Lock(t.Context(), "a", redlock.WithToken("mine"))
 		for _, err := range []error{resumed, tried, waited} {
 			if opts != nil && (!errors.Is(err, redlock.ErrAlreadyHeld) || !errors.Is(err, redlock.ErrTaken)) {
-				t.Errorf("got %v", err)
+				t.Errorf("error = %v, want ErrAlreadyHeld and ErrTaken", err)
 			}
 		}
 		if !errors.Is(resumed, redlock.ErrAlreadyHeld) || opts != nil && time.Since(start) > 0 {
-			t.Errorf("got %v after %v", resumed, time.Since(start))
+			t.Errorf("Resume = %v after %v, want ErrAlreadyHeld without a request", resumed, time.Since(start))
 		}
 		each(r.nodes, (*fakeredis.Node).Resume)
 		advance(15 * time.Second) // the keys of the unanswered attempts expire
@@ -142,13 +133,10 @@ func TestALockThatTheTokenHoldsIsResumedAtOnceAndThenReleasedEverywhere(t *testi
 		r.setKeys(0, 0, 0)
 		r.connect()
 		third(r.nodes[2])
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); !errors.Is(err, redlock.ErrAlreadyHeld) {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
 		lock, err := r.Resume(t.Context(), "a", "mine")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		r.mustUnlock(lock)
 		r.clearFaults(2)
 		advance(cleanupTime)
@@ -160,12 +148,10 @@ func TestALostTryWithAGivenTokenIsReleasedOnlyWhereItWasGranted(t *testing.T) {
 	bubble(t, 5, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		r.nodes[0].Set("a", "mine", time.Minute) // an earlier use, by another process
 		each(r.nodes[1:4], func(node *fakeredis.Node) { node.Set("a", "thief", time.Minute) })
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); !errors.Is(err, redlock.ErrTaken) {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		advance(20 * time.Second)
-		if r.nodes[0].Get("a") != "mine" || r.nodes[4].Exists("a") {
-			t.Errorf("the earlier use has %q; the grant stands: %v", r.nodes[0].Get("a"), r.nodes[4].Exists("a"))
-		}
+		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "mine")
+		require.Equal(t, "EXISTS a on node 4", r.nodes[4].Exists("a"), false)
 	})
 }

@@ -314,6 +314,14 @@ func (r *rig) requireExclusion(holder *redlock.Lock, m *redlock.Manager, opts ..
 	advance(time.Second)
 }
 
+// requireAtLeast requires that got >= low. The failure names the value as what.
+func requireAtLeast[T cmp.Ordered](t *testing.T, what string, got, low T) {
+	t.Helper()
+	if got < low {
+		t.Fatalf("%s = %v, want at least %v", what, got, low)
+	}
+}
+
 // The state of the nodes, and faults.
 
 // setKeys stores "a" with the token "mine" on the first nodes, one for each TTL. A TTL of 0 means

@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -41,9 +40,7 @@ func TestCluster_OneVote(t *testing.T) {
 			n.OnCommand(when("CLUSTER", fakeredis.Action{Reply: slots}))
 		}
 		_, err := r.TryLock(t.Context(), "a")
-		if !strings.Contains(fmt.Sprint(err), "members of one cluster") {
-			t.Errorf("TryLock = %v, want an error about the cluster", err)
-		}
+		require.ErrorContains(t, err, "members of one cluster")
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -37,7 +38,7 @@ func requireHidden(t *testing.T, n redlock.Node, secrets ...string) {
 		for _, secret := range secrets {
 			for _, spelling := range []string{secret, fmt.Sprintf("%x", secret), fmt.Sprintf("%d", []byte(secret))} {
 				if strings.Contains(all.String(), spelling) || err != nil {
-					t.Errorf("%T shows %q: %s", v, spelling, &all)
+					t.Fatalf("%T shows %q: %s", v, spelling, &all)
 				}
 			}
 		}
@@ -62,9 +63,8 @@ func TestANodeWithAURIWhereAHostBelongsShowsNothingOfIt(t *testing.T) {
 		{Host: "redis://us3rname:passw0rd@h"}, {Host: "us3rname:passw0rd@h", Port: 1}, {Socket: "/s?password=passw0rd"},
 		{Sentinels: []string{"redis://:passw0rd@h"}, Master: "m"},
 	} {
-		if requireHidden(t, n, "passw0rd"); n.String() != "invalid node" {
-			t.Errorf("got %v", n)
-		}
+		requireHidden(t, n, "passw0rd")
+		require.Equal(t, "String", n.String(), "invalid node")
 	}
 }
 
@@ -82,7 +82,7 @@ func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
 	for range 2 { // while it connects, and when it is down
 		_, err := m.TryLock(t.Context(), "a")
 		if text := fmt.Sprint(err); err == nil || strings.Contains(text, "s3cret") || strings.Contains(text, "us3r") {
-			t.Errorf("got %v", err)
+			t.Fatalf("TryLock = %v, want an error without the credentials", err)
 		}
 		advance(cleanupTime)
 	}

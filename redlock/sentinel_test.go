@@ -1,7 +1,6 @@
 package redlock_test
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -80,7 +79,7 @@ func requireMaster(r *rig, node int) {
 	r.mustUnlock(r.mustLock(r.Manager, "before"))
 	lock := r.mustLock(r.Manager, "a")
 	if !r.nodes[node].Exists("a") || r.nodes[1-node].Exists("a") {
-		r.t.Errorf("node %d does not have it alone", node)
+		r.t.Fatalf("the key is not on the master alone, which is node %d", node)
 	}
 	r.mustUnlock(lock)
 }
@@ -109,9 +108,9 @@ func TestALockFollowsItsMasterThroughAFailover(t *testing.T) {
 func TestAReplicaThatSentinelNamesVotesOnlyOnceItIsPromoted(t *testing.T) {
 	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, _ []*fakeSentinel) {
 		r.nodes[0].SetRole("slave") // and writable
-		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) || r.nodes[0].Exists("a") {
-			t.Errorf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "EXISTS a on node 0", r.nodes[0].Exists("a"), false)
 		r.nodes[0].SetRole("master")
 		advance(time.Second)
 		requireMaster(r, 0)
@@ -182,9 +181,8 @@ func TestASentinelThatIsLeftAloneWithAnOlderMasterIsNeverBelieved(t *testing.T) 
 		r.nodes[0].KillClients()
 		advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
-		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.Contains(fmt.Sprint(err), "reports 10.0.0.2:6379") {
-			t.Errorf("without a connection: got %v", err)
-		}
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "reports 10.0.0.2:6379")
 	})
 }
 

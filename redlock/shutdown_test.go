@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -45,7 +44,7 @@ func TestClose_CanceledWorkers(t *testing.T) {
 					workers.Wait()
 					for _, node := range r.nodes {
 						if keys := node.Keys(); len(keys) > 0 {
-							t.Errorf("keys are left: %q", keys)
+							t.Errorf("keys after Close = %q, want none", keys)
 						}
 					}
 				})
@@ -134,9 +133,8 @@ func TestClose_HungNode(t *testing.T) {
 					r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
 				}
 				start := time.Now()
-				if err := r.Close(t.Context()); err != nil || time.Since(start) > 250*time.Millisecond {
-					t.Errorf("Close = %v after %v", err, time.Since(start))
-				}
+				require.NoError(t, r.Close(t.Context()))
+				require.Between(t, "elapsed time", time.Since(start), 0, 250*time.Millisecond)
 				r.nodes[2].Resume()
 				advance(time.Second)
 				r.requireKeys("a", 0)
@@ -171,9 +169,7 @@ func TestClose_UnconfirmedKeys(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		r.nodes[2].Blackhole(true)
-		if err := r.Close(t.Context()); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Close = %v, want an error", err)
-		}
+		require.ErrorIs(t, r.Close(t.Context()), context.DeadlineExceeded)
 	})
 }
 
@@ -315,9 +311,7 @@ func TestUnlock_Crowd(t *testing.T) {
 			callers.Go(func() { _ = lock.Unlock(ctx) })
 		}
 		callers.Wait()
-		if took := time.Since(start); took > 450*time.Millisecond {
-			t.Errorf("the last Unlock returned after %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(start), 0, 450*time.Millisecond)
 	})
 }
 

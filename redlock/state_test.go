@@ -18,11 +18,11 @@ func TestState_Escapes(t *testing.T) {
 		state.Nodes = []redlock.NodeState{{Node: text, Token: text, Owner: text, Err: errors.New(text)}}
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q"} {
 			if got := fmt.Sprintf(verb, state); strings.Contains(got, raw) || !strings.Contains(got, strconv.Quote(text)) {
-				t.Errorf("%s of %q: got %q", verb, raw, got)
+				t.Errorf("%s of %q = %q, want it quoted once", verb, raw, got)
 			}
 		}
 	}
 	if got := fmt.Sprint(redlock.State{Resource: "café 1"}); !strings.HasPrefix(got, "{café 1 ") {
-		t.Errorf("printable text changed: %s", got)
+		t.Errorf("State prints as %s, want printable text unchanged", got)
 	}
 }

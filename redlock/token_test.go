@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -46,9 +45,7 @@ func TestWithToken_NextUser(t *testing.T) {
 		cut.Store(false)
 		for range 50 {
 			advance(100 * time.Millisecond)
-			if !r.nodes[1].Exists("a") {
-				t.Fatal("the next user's key was deleted")
-			}
+			require.Equal(t, "EXISTS a on node 1", r.nodes[1].Exists("a"), true)
 		}
 		r.mustUnlock(second)
 	})
@@ -78,9 +75,7 @@ func TestWithToken_AfterFailedUnlock(t *testing.T) {
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
 		r.nodes[0].Kill()
-		if err := first.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
-			t.Fatalf("got %v, want ErrNoQuorum", err)
-		}
+		require.ErrorIs(t, first.Unlock(t.Context()), redlock.ErrNoQuorum)
 		r.nodes[0].Start()
 		advance(3 * time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("job")))
@@ -106,9 +101,8 @@ func TestClose_AbandonedKeys(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour)); err == nil {
-			t.Fatal("acquired without a majority")
-		}
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		advance(5 * time.Second)
 		each(r.nodes[:2], (*fakeredis.Node).Resume)
 		advance(5 * time.Second)
@@ -123,9 +117,8 @@ func TestClose_AbandonedKeys(t *testing.T) {
 func TestLock_LongForeignValue(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, func(n *fakeredis.Node) { n.Set("a", strings.Repeat("x", 100_000), 5*time.Second) })
-		if _, err := r.TryLock(t.Context(), "a"); !errors.Is(err, redlock.ErrTaken) {
-			t.Errorf("got %v, want ErrTaken", err)
-		}
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		_, err := r.Lock(t.Context(), "a")
 		require.NoError(t, err)
 	})
@@ -133,9 +126,7 @@ func TestLock_LongForeignValue(t *testing.T) {
 
 func failUnlock(r *rig, l *redlock.Lock) {
 	each(r.nodes, (*fakeredis.Node).Kill)
-	if l.Unlock(r.t.Context()) == nil {
-		r.t.Fatal("setup: Unlock succeeded")
-	}
+	require.ErrorIs(r.t, l.Unlock(r.t.Context()), redlock.ErrNoQuorum)
 	each(r.nodes, (*fakeredis.Node).Start)
 }
 
@@ -170,9 +161,7 @@ func TestWithToken_RepeatedUnlock(t *testing.T) {
 		advance(3500 * time.Millisecond)
 		require.NoError(t, r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()).Detach())
 		b, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", "job")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		_ = first.Unlock(t.Context())
 		r.requireExclusion(b, r.newManager(redlock.Config{}))
 	})
@@ -248,9 +237,7 @@ func TestResume_MixedFences(t *testing.T) {
 		r.nodes[0].Set("a", "job1\x1f42", time.Minute)
 		r.nodes[1].Set("a", "job1", time.Minute)
 		lock, err := r.Resume(t.Context(), "a", "job1")
-		if err != nil {
-			t.Fatal(err)
-		}
+		require.NoError(t, err)
 		require.NoError(t, lock.Extend(t.Context(), 0))
 		advance(time.Second)
 	})
@@ -263,9 +250,7 @@ func TestClose_DelayedAcquire(t *testing.T) {
 		r.connect()
 		r.dropConnections()
 		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
-		if err := r.Close(t.Context()); err == nil {
-			t.Error("Close reported no unconfirmed key")
-		}
+		require.ErrorContains(t, r.Close(t.Context()), "unconfirmed", nodeAddress(0))
 	})
 }
 

@@ -37,9 +37,7 @@ func TestAWaiterOfAnotherProcessTakesAReleasedLockWithinTwoRoundTrips(t *testing
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		<-won
-		if took := time.Since(begun); took > 2*rtt {
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(begun), 0, 2*rtt)
 	})
 }
 
@@ -56,9 +54,7 @@ func TestAWaiterWithoutMessagesTakesTheLockWithinTheFallbackDelay(t *testing.T) 
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		<-won
-		if took := time.Since(begun); took > 1300*time.Millisecond { // as README.md says
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(begun), 0, 1300*time.Millisecond) // as README.md says
 	})
 }
 
@@ -68,9 +64,7 @@ func TestAWaiterTakesALockWhoseHolderIsGoneWhenItsTTLEnds(t *testing.T) {
 		each(r.nodes, func(node *fakeredis.Node) { node.Set("a", "somebody who is gone", 5*time.Second) })
 		begun := time.Now()
 		<-r.lockAsync(r.Manager, "a")
-		if took := time.Since(begun); took < 4900*time.Millisecond || took > 5300*time.Millisecond {
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(begun), 4900*time.Millisecond, 5300*time.Millisecond)
 	})
 }
 
@@ -94,9 +88,9 @@ func TestAThousandWaitersCostTheNodesWhatOneCosts(t *testing.T) {
 		})
 		return load
 	}
-	if one, many := ask(1), ask(1000); many > one+5 {
-		t.Errorf("one waiter costs %d commands, 1000 cost %d", one, many)
-	}
+	one, many := ask(1), ask(1000)
+	requireAtLeast(t, "commands for one waiter", one, 1)
+	require.Between(t, "commands for 1000 waiters", many, 1, one+5)
 }
 
 func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
@@ -108,7 +102,7 @@ func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
 			go func() {
 				lock, err := r.Lock(t.Context(), "a")
 				if order <- i; err != nil {
-					t.Error(err)
+					t.Errorf("Lock = %v, want a lock", err)
 					return
 				}
 				_ = lock.Unlock(t.Context())
@@ -122,9 +116,7 @@ func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
 				t.Fatalf("caller %d has it before caller %d", got, want)
 			}
 		}
-		if took := time.Since(begun); took > 22*rtt {
-			t.Errorf("it took %v: more than a round trip from one to the next", took)
-		}
+		require.Between(t, "elapsed time", time.Since(begun), 0, 22*rtt)
 	})
 }
 
@@ -142,7 +134,7 @@ func TestALineGoesOnWithoutMessagesWhileOtherProcessesListen(t *testing.T) {
 			callers.Go(func() {
 				lock, err := r.Lock(t.Context(), "a", redlock.WithTTL(time.Minute))
 				if err != nil {
-					t.Error(err)
+					t.Errorf("Lock = %v, want a lock", err)
 					return
 				}
 				if err := lock.Unlock(t.Context()); err != nil {
@@ -151,9 +143,7 @@ func TestALineGoesOnWithoutMessagesWhileOtherProcessesListen(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		if took := time.Since(begun); took > 2*time.Second {
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(begun), 0, 2*time.Second)
 	})
 }
 
@@ -189,9 +179,8 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 			})
 		}
 		calls.Wait()
-		if others.Load() < turns.Load()/part {
-			t.Errorf("of %d turns the other process has had %d", turns.Load(), others.Load())
-		}
+		requireAtLeast(t, "turns", turns.Load(), 2*part)
+		requireAtLeast(t, "turns of the other process", others.Load(), turns.Load()/part)
 	})
 }
 
@@ -221,9 +210,7 @@ func TestACallerThatGivesUpAtItsTurnLeavesItToTheOtherProcesses(t *testing.T) {
 		giveUp()
 		begun := time.Now()
 		r.mustUnlock(<-other)
-		if took := time.Since(begun); took > time.Second {
-			t.Errorf("it waited %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(begun), 0, time.Second)
 	})
 }
 
@@ -260,9 +247,8 @@ func TestTwentyManagersAtOnceFindAWinnerWithinAFewRoundTrips(t *testing.T) {
 		slices.Sort(trips)
 		median, p99 := trips[len(trips)/2], trips[len(trips)*99/100]
 		t.Logf("%.1f round trips at the median, %.1f at p99, %.1f at most", median, p99, trips[len(trips)-1])
-		if median > 5 || p99 > 15 {
-			t.Errorf("%.1f round trips at the median, %.1f at p99; expected 5 and 15 at most", median, p99)
-		}
+		require.Between(t, "round trips at the median", median, 0, 5)
+		require.Between(t, "round trips at p99", p99, 0, 15)
 	})
 }
 
@@ -298,9 +284,7 @@ func TestNoReleaseIsMissedBetweenAQuestionAndTheSubscription(t *testing.T) {
 			require.NoError(t, held.Unlock(t.Context()))
 			<-won
 			// The first question, the subscription, and the question that wins.
-			if took := time.Since(begun); took > 3*rtt {
-				t.Errorf("released at message %d: it took %v", k, took)
-			}
+			require.Between(t, fmt.Sprint("handoff time after a release at message ", k), time.Since(begun), 0, 3*rtt)
 		})
 	}
 }
@@ -322,12 +306,10 @@ func TestAllWaitersShareOneConnectionThatStaysForHalfAMinute(t *testing.T) {
 		advance(25 * time.Second)
 		stays := len(r.nodes[0].Conns())
 		advance(6 * time.Second)
-		if left := len(r.nodes[0].Conns()); waiting != 3 || stays != 3 || left != 2 {
-			t.Errorf("there were %d connections, then %d, then %d", waiting, stays, left)
-		}
-		if n := r.nodes[0].Subscribers("redlock:released:0:1"); n != 0 {
-			t.Errorf("%d listen, and nobody waits", n)
-		}
+		require.Equal(t, "connections while waiting", waiting, 3)
+		require.Equal(t, "connections after 26s", stays, 3)
+		require.Equal(t, "connections after 32s", len(r.nodes[0].Conns()), 2)
+		require.Equal(t, "subscribers", r.nodes[0].Subscribers("redlock:released:0:1"), 0)
 	})
 }
 
@@ -353,14 +335,12 @@ func TestOfManagersThatTryAtTheSameMomentExactlyOneHasTheLock(t *testing.T) {
 								if err == nil {
 									won <- lock
 								} else if !errors.Is(err, redlock.ErrTaken) {
-									t.Error(err)
+									t.Errorf("TryLock = %v, want a lock or ErrTaken", err)
 								}
 							})
 						}
 						calls.Wait()
-						if len(won) != 1 {
-							t.Fatalf("round %d: %d hold it", round, len(won))
-						}
+						require.Equal(t, fmt.Sprint("holders in round ", round), len(won), 1)
 						require.NoError(t, (<-won).Unlock(t.Context()))
 						advance(10 * rtt)
 					}
@@ -395,9 +375,7 @@ func TestACallerThatGivesUpTakesNoReleaseFromTheOneWhoAsks(t *testing.T) {
 		cancel()
 		<-behind
 		r.mustUnlock(<-won)
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("it took %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }
 
@@ -415,7 +393,7 @@ func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *test
 				callers.Go(func() {
 					lock, err := r.Lock(t.Context(), "a", redlock.WithTTL(2*time.Second))
 					if err != nil {
-						t.Error(err)
+						t.Errorf("Lock = %v, want a lock", err)
 						return
 					}
 					sleep(time.Millisecond)
@@ -429,9 +407,8 @@ func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *test
 				synctest.Wait()
 			}
 			callers.Wait()
-			if took := time.Since(start); took > 2700*time.Millisecond { // includes the yields to the other process
-				t.Errorf("caller %d does not unlock: the next one has it after %v", last, took)
-			}
+			// The limit includes the yields to the other process.
+			require.Between(t, fmt.Sprintf("elapsed time if caller %d does not unlock", last), time.Since(start), 0, 2700*time.Millisecond)
 		})
 	}
 }
@@ -450,9 +427,7 @@ func TestALockThatNobodyHereWillTakeIsGivenToAnotherProcess(t *testing.T) {
 			}
 		}()
 		r.mustUnlock(<-other)
-		if took := time.Since(start); took > time.Second {
-			t.Errorf("it waited %v", took)
-		}
+		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }
 
@@ -462,14 +437,12 @@ func TestASplitIsResolvedWhereTheFirstNodeHasNotAnsweredAnEarlierTry(t *testing.
 		r.setRoundTrip(rtt)
 		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Delay: 900 * time.Millisecond}))
 		each(r.nodes[1:], func(node *fakeredis.Node) { node.Set("a", "another's", time.Minute) })
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); !errors.Is(err, redlock.ErrTaken) {
-			t.Fatalf("got %v", err)
-		}
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.ErrorIs(t, err, redlock.ErrTaken)
 		each(r.nodes[1:3], func(node *fakeredis.Node) { node.Do("DEL", "a") })
 		each(r.nodes[3:], func(node *fakeredis.Node) { node.Set("a", "a contender's", 2*rtt) })
-		if _, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine")); err != nil {
-			t.Error(err)
-		}
+		_, err = r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.NoError(t, err)
 	})
 }
 
@@ -501,7 +474,7 @@ func TestWithWait_Taken(t *testing.T) {
 					return !errors.Is(err, redlock.ErrTaken) || errors.Is(err, redlock.ErrNoQuorum)
 				})
 				if len(errs) == 0 || wrong >= 0 {
-					t.Errorf("WithWait(%v): got %v", wait, errs[max(wrong, 0):])
+					t.Errorf("WithWait(%v): errors = %v, want some, all of them ErrTaken", wait, errs[max(wrong, 0):])
 				}
 			})
 		}
@@ -533,9 +506,8 @@ func TestWithAttempts_Duration(t *testing.T) {
 			_, err := r.Lock(t.Context(), "a",
 				redlock.WithAttempts(attempts), redlock.WithBackoff(func(int) time.Duration { return delay }))
 			want := time.Duration(attempts-1) * delay
-			if took := time.Since(start); !errors.Is(err, redlock.ErrTaken) || took < want || took > want+5*rtt {
-				t.Errorf("%d attempts: got %v after %v", attempts, err, took)
-			}
+			require.ErrorIs(t, err, redlock.ErrTaken)
+			require.Between(t, fmt.Sprintf("duration of %d attempts", attempts), time.Since(start), want, want+5*rtt)
 		}
 	})
 }
@@ -545,9 +517,7 @@ func TestWithAttempts_Burst(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		require.NoError(t, errors.Join(burst(r, 100, 5*time.Millisecond, redlock.WithAttempts(32))...))
-		if requests := r.commandCount(); requests > 250 {
-			t.Errorf("100 turns took %d requests", requests)
-		}
+		require.Between(t, "requests for 100 turns", r.commandCount(), 100, 250)
 	})
 }
 
@@ -578,9 +548,9 @@ func TestLock_StaleLocalHolder(t *testing.T) {
 		long := redlock.WithTTL(time.Hour)
 		stale := r.mustLock(r.Manager, "a", long)
 		remove(r)
-		if _, err := r.Lock(t.Context(), "a", long, redlock.WithWait(time.Millisecond)); err != nil || stale.Valid() {
-			t.Fatalf("Lock = %v, and the earlier lock has the error %v", err, stale.Err())
-		}
+		_, err := r.Lock(t.Context(), "a", long, redlock.WithWait(time.Millisecond))
+		require.NoError(t, err)
+		require.Equal(t, "stale.Valid", stale.Valid(), false)
 		waiting := r.lockAsync(r.Manager, "a", long, redlock.WithWait(2*time.Second))
 		settleWaiters()
 		remove(r)
@@ -613,9 +583,8 @@ func TestWithToken_Queued(t *testing.T) {
 		settleWaiters()
 		handOver(r, held, next, time.Second)
 		for _, m := range []*redlock.Manager{m, next.Manager} {
-			if _, err := m.Lock(t.Context(), "a", append(opts, jobToken)...); !errors.Is(err, redlock.ErrAlreadyHeld) {
-				t.Errorf("got %v", err)
-			}
+			_, err := m.Lock(t.Context(), "a", append(opts, jobToken)...)
+			require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
 		}
 	})
 }

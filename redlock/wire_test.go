@@ -146,9 +146,7 @@ func wireLine(c fakeredis.Command) string {
 func (tr *transcript) ofOneNode(r *rig) {
 	ctx, node := r.t.Context(), r.nodes[0]
 	rival := r.newManager(wireConfig)
-	if err := rival.Ping(ctx); err != nil {
-		r.t.Fatal(err)
-	}
+	require.NoError(r.t, rival.Ping(ctx))
 	tr.follow(r, node.Conns()...)
 	tr.section("the first call connects; Ping", func() { r.connect() })
 	var lock *redlock.Lock
@@ -242,9 +240,8 @@ func (tr *transcript) ofThreeNodes(r *rig) {
 		other.SetDelay(time.Millisecond, 0) // once they have refused, the first is not asked any more
 	}
 	tr.section("a try that failed where others had refused it: nobody is told", func() {
-		if _, err := r.TryLock(ctx, "report"); err == nil {
-			r.t.Error("the try was won")
-		}
+		_, err := r.TryLock(ctx, "report")
+		require.ErrorIs(r.t, err, redlock.ErrTaken)
 	})
 	for _, other := range r.nodes[1:] {
 		other.FlushAll()
