@@ -47,7 +47,7 @@ func (r *batchRig) holdWrites() (resume func()) {
 	return func() { close(held) }
 }
 
-// withBatches runs f on two nodes, in the databases 0 and 1, that have had their trial.
+// withBatches runs f on two nodes, in the databases 0 and 1, on which the manager has tried batching.
 func withBatches(t *testing.T, prepare func(*fakeredis.Node), f func(t *testing.T, r *batchRig)) {
 	t.Helper()
 	bubble(t, 2, redlock.Config{}, func(t *testing.T, plain *rig) {
@@ -73,7 +73,7 @@ func (r *batchRig) config() redlock.Config {
 	}
 }
 
-// lockMany takes the resources 0 to 39.
+// lockMany acquires the resources 0 to 39.
 func (r *batchRig) lockMany(opts ...redlock.LockOption) (locks []*redlock.Lock) {
 	for i := range 40 {
 		locks = append(locks, r.mustLock(r.Manager, strconv.Itoa(i), opts...))
@@ -112,7 +112,8 @@ func (r *batchRig) requireBatch(want bool) {
 	}
 }
 
-func TestEachReleaseOfABatchHasItsOwnResult(t *testing.T) {
+// Each release in a batch has its own result.
+func TestBatch_Results(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		locks, node := r.lockMany(redlock.WithFence()), r.nodes[0]
 		node.Set("3", "thief", 0)
@@ -129,7 +130,8 @@ func TestEachReleaseOfABatchHasItsOwnResult(t *testing.T) {
 	})
 }
 
-func TestABatchWakesTheWaitersInEachNodesDatabase(t *testing.T) {
+// A batch notifies the waiters in each node's database.
+func TestBatch_Notifies(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		locks, other := r.lockMany(), r.newManager(r.config())
 		require.NoError(t, other.Ping(t.Context())) // a node is listened to once it is connected
@@ -142,7 +144,8 @@ func TestABatchWakesTheWaitersInEachNodesDatabase(t *testing.T) {
 	})
 }
 
-func TestNoCommandOvertakesAGatheredReleaseOfItsKey(t *testing.T) {
+// No command overtakes a batched release of its key.
+func TestBatch_KeyOrder(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		unlockAnd := func(next func(*redlock.Lock) error) error {
 			return r.atOnce([]*redlock.Lock{r.mustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
@@ -160,7 +163,8 @@ func TestNoCommandOvertakesAGatheredReleaseOfItsKey(t *testing.T) {
 	})
 }
 
-func TestABatchThatFailsLeavesNoKey(t *testing.T) {
+// A batch that fails leaves no key.
+func TestBatch_Failure(t *testing.T) {
 	for _, reply := range []string{"-BUSY with a script\r\n", ":1\r\n", "$1\r\n1\r\n", "?"} {
 		withBatches(t, nil, func(t *testing.T, r *batchRig) {
 			locks := r.lockMany()
@@ -179,7 +183,8 @@ func TestABatchThatFailsLeavesNoKey(t *testing.T) {
 	}
 }
 
-func TestWhatMaySpreadKeysOverServersGetsNoBatch(t *testing.T) {
+// A server that may be a sharding proxy receives no batch.
+func TestBatch_NotThroughProxy(t *testing.T) {
 	for _, prepare := range []func(*fakeredis.Node){
 		func(node *fakeredis.Node) { node.Deny("info") },
 		func(node *fakeredis.Node) {
@@ -198,7 +203,8 @@ func TestWhatMaySpreadKeysOverServersGetsNoBatch(t *testing.T) {
 	}
 }
 
-func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
+// Batching resumes after SCRIPT FLUSH.
+func TestBatch_AfterScriptFlush(t *testing.T) {
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		r.nodes[0].ScriptFlush()
 		for range 3 { // the batch that fails, the trial, and a batch again
@@ -207,18 +213,5 @@ func TestANodeThatHasForgottenItsScriptsGetsBatchesAgain(t *testing.T) {
 		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {
 			t.Error("the last releases were sent one by one, want a batch")
 		}
-	})
-}
-
-func TestCloseWaitsForAReleaseThatWasGatheredBehindAStalledWrite(t *testing.T) {
-	withBatches(t, nil, func(t *testing.T, r *batchRig) {
-		lock := r.mustLock(r.Manager, "a")
-		r.setRoundTrip(rtt)
-		go r.Ping(t.Context()) // with that in flight the links' writers stall, and no call that Close waits for
-		synctest.Wait()
-		time.AfterFunc(time.Second/2, r.holdWrites())
-		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
-		require.NoError(t, r.Close(t.Context()))
-		r.requireKeys("a", 0)
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/auth"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -104,6 +105,165 @@ func useLocks(r *rig, m *redlock.Manager, held func()) {
 	}
 }
 
+// prefixKeys puts the keys of a command into the namespace "app:". It relies on numkeys
+// being a string, as it has been in every version.
+func prefixKeys(cmd redis.Cmder) {
+	var keys []any
+	switch args := cmd.Args(); cmd.Name() {
+	case "set", "get", "del", "exists":
+		keys = args[1:2]
+	case "eval", "evalsha":
+		numkeys, _ := args[2].(string)
+		n, _ := strconv.Atoi(numkeys)
+		keys = args[3 : 3+n]
+	}
+	for i, key := range keys {
+		keys[i] = fmt.Sprint("app:", key)
+	}
+}
+
+// limiter is a redis.Limiter that refuses everything while it is set.
+type limiter struct{ atomic.Bool }
+
+func (l *limiter) Allow() error {
+	if l.Load() {
+		return errors.New("rate limit exceeded")
+	}
+	return nil
+}
+
+func (*limiter) ReportResult(error) {}
+
+// A client's node votes again after an outage, and keeps no key of a failed attempt.
+func TestClient_ServerReturns(t *testing.T) {
+	onClients(t, 3, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[0].Kill()
+		r.nodes[1].Pause()
+		start := time.Now()
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
+		advance(10 * time.Second)
+		r.clearFaults(0)
+		r.clearFaults(1)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
+		r.mustLock(r.Manager, "a")
+		r.requireKeys("a", 3)
+	})
+}
+
+// A client whose dialer ignores its context does not hold up a call.
+func TestClient_DialerHangs(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		var hangs atomic.Bool
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			if hangs.Load() { // it ignores ctx
+				sleep(5 * time.Second)
+			}
+			return r.net.DialContext(ctx, network, address)
+		}
+		m := r.newManager(onClient(r.newClient(redis.Options{Dialer: dial})))
+		require.NoError(t, m.Ping(t.Context()))
+		hangs.Store(true)
+		r.nodes[0].Kill()
+		for range 3 {
+			start := time.Now()
+			_, err := m.TryLock(t.Context(), "a")
+			require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		}
+		hangs.Store(false)
+	})
+}
+
+// A server that has restarted as a replica does not vote through a client.
+func TestClient_Replica(t *testing.T) {
+	onClients(t, 3, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[0].Kill()
+		r.nodes[0].SetRole("slave")
+		r.nodes[0].Start()
+		r.nodes[1].Kill()
+		advance(20 * time.Second)
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		r.nodes[0].SetRole("master")
+	})
+}
+
+// Two clients that have come to lead to one server have one vote.
+func TestClient_SameServer(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		var moved atomic.Bool // the name of the first server leads to the second one now
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address == nodeAddress(0) && moved.Load() {
+				address = nodeAddress(1)
+			}
+			return r.net.DialContext(ctx, network, address)
+		}
+		var nodes []redlock.Node
+		for i := range r.nodes {
+			nodes = append(nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i), Dialer: dial})))
+		}
+		mine := r.newManager(redlock.Config{Nodes: nodes})
+		require.NoError(t, mine.Ping(t.Context()))
+		r.nodes[1].FailWith("set", "OOM command not allowed when used memory > 'maxmemory'.")
+		r.mustLock(r.Manager, "a") // on the first and the third
+		r.nodes[1].FailWith("set", "")
+		moved.Store(true)
+		r.nodes[0].KillClients() // of the user's client, too
+		if second, err := mine.TryLock(t.Context(), "a"); err == nil {
+			t.Errorf("TryLock = %v with one server of three, want an error", second)
+		}
+	})
+}
+
+// A client without a read timeout loses at most one connection to a silent server.
+func TestClient_SilentServer(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		client := r.newClient(redis.Options{ReadTimeout: -1})
+		m := r.newManager(onClient(client))
+		require.NoError(t, m.Ping(t.Context()))
+		r.nodes[0].Pause()
+		_, _ = m.TryLock(t.Context(), "a")
+		advance(time.Minute)
+		require.Between(t, "connections of the pool", client.PoolStats().TotalConns, 0, 1)
+	})
+}
+
+// A Limiter that refuses commands makes a call wait. It does not take the node down.
+func TestClient_Limiter(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		refusing := new(limiter)
+		a := newApplication(r, redis.Options{Limiter: refusing})
+		handshakes := countCommands(r.nodes[0], "SCRIPT")
+		refusing.Store(true)
+		time.AfterFunc(1800*time.Millisecond, func() { refusing.Store(false) })
+		r.mustUnlock(r.mustLock(a.Manager, "a"))
+		require.Equal(t, "SCRIPT commands", countCommands(r.nodes[0], "SCRIPT"), handshakes)
+	})
+}
+
+// Every script has an argument where a hook that prefixes keys looks for one, probes included.
+func TestClient_HookExpectsKey(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		a := newApplication(r, redis.Options{})
+		a.client.AddHook(beforeEach(func(cmd redis.Cmder) {
+			if strings.HasPrefix(cmd.Name(), "eval") && len(cmd.Args()) < 4 {
+				t.Errorf("the hook got %q, want an argument after numkeys", cmd.Args())
+			}
+		}))
+		r.nodes[0].Pause()
+		time.AfterFunc(1500*time.Millisecond, r.nodes[0].Resume)
+		r.mustUnlock(r.mustLock(a.Manager, "a"))
+		if countCommands(r.nodes[0], "EVAL") == 0 {
+			t.Error("there was no probe")
+		}
+	})
+}
+
 // The client's hooks see each command for a lock exactly once.
 func TestClient_HooksSeeCommands(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
@@ -128,23 +288,6 @@ func TestClient_HooksSeeCommands(t *testing.T) {
 			t.Errorf("the hook saw %q, the server received %q", seen, received)
 		}
 	})
-}
-
-// prefixKeys puts the keys of a command into the namespace "app:". It relies on numkeys
-// being a string, as it has been in every version.
-func prefixKeys(cmd redis.Cmder) {
-	var keys []any
-	switch args := cmd.Args(); cmd.Name() {
-	case "set", "get", "del", "exists":
-		keys = args[1:2]
-	case "eval", "evalsha":
-		numkeys, _ := args[2].(string)
-		n, _ := strconv.Atoi(numkeys)
-		keys = args[3 : 3+n]
-	}
-	for i, key := range keys {
-		keys[i] = fmt.Sprint("app:", key)
-	}
 }
 
 // With a hook that prefixes keys, every operation uses the prefixed key and no other.
@@ -259,5 +402,39 @@ func TestClient_HelloKeepsProtocol(t *testing.T) {
 				t.Errorf("a RESP2 client sent HELLO %q", c.Args)
 			}
 		}
+	})
+}
+
+// A client without a read timeout recovers from repeated silent losses.
+func TestClient_NoReadTimeout(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		c := useClient(r, redis.Options{ReadTimeout: -1})
+		for i := range 5 {
+			if err := r.Do(t.Context(), "b", noWork); err != nil {
+				t.Errorf("a minute after drop %d: %v; the client's ping: %v", i, err, c.Ping(t.Context()).Err())
+				break
+			}
+			r.dropConnections()
+			_ = r.Do(t.Context(), "a", noWork)
+			sleep(time.Minute)
+		}
+		r.nodes[0].KillClients()
+	})
+}
+
+// A release waits for its delayed acquire, although the pool has other connections.
+func TestClient_KeyOrder(t *testing.T) {
+	onClients(t, 3, func(_ *testing.T, r *rig) {
+		r.connect()
+		var delayed atomic.Bool
+		r.nodes[2].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			if strings.HasPrefix(c.Name, "EVAL") && !delayed.Swap(true) {
+				a.Delay = 100 * time.Millisecond
+			}
+			return a
+		})
+		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		advance(100 * time.Millisecond)
+		r.requireKeys("a", 0)
 	})
 }

@@ -4,58 +4,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
-	"os"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-func TestDefaultsAreThoseOfTheDocumentation(t *testing.T) {
-	host, _ := os.Hostname()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
-		require.Equal(t, "Remaining", lock.Remaining(), 9898*time.Millisecond)
-		state, err := r.Inspect(t.Context(), "a")
-		if want := fmt.Sprintf("%s:%d", host, os.Getpid()); err != nil || state.Owner != want {
-			t.Errorf("owner: got %q, want %q; %v", state.Owner, want, err)
-		}
-	})
-	m, err := redlock.New(redlock.Config{})
-	require.NoError(t, err)
-	require.Equal(t, "manager without nodes", fmt.Sprint(m), "redlock.Manager{localhost:6379}")
-}
-
-func TestSettingsAreTakenUpToTheirBounds(t *testing.T) {
-	for _, cfg := range []redlock.Config{
-		{TTL: 2*time.Millisecond + 1}, // rounded up
-		{Margin: 9898*time.Millisecond - 1}, {RenewInterval: 4949 * time.Millisecond}, {DriftFactor: 0.9},
-		{RetryDelayMin: 300 * time.Millisecond}, {RetryDelayMax: 100 * time.Millisecond}, // the defaults of the other
-		{Owner: strings.Repeat("x", 256)}, {KeyPrefix: "redlock:"},
-	} {
-		if _, err := redlock.New(cfg); err != nil {
-			t.Errorf("New(%v) = %v, want nil", cfg, err)
-		}
-	}
-}
-
-func TestAnEvenNumberOfNodesIsWarnedAbout(t *testing.T) {
-	for n := 1; n <= 5; n++ {
-		var log strings.Builder
-		nodes := []redlock.Node{{Host: "a"}, {Host: "b"}, {Host: "c"}, {Host: "d"}, {Host: "e"}}[:n]
-		_, err := redlock.New(redlock.Config{Nodes: nodes}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		if err != nil || strings.Contains(log.String(), "odd number") != (n%2 == 0) {
-			t.Errorf("New with %d nodes = %v and logged %q, want a warning only for an even number", n, err, &log)
-		}
-	}
-}
-
-// requireJSON wants v to be written as want is, whatever the order of keys.
+// requireJSON requires that v encodes to want, in any order of keys.
 func requireJSON(t *testing.T, v any, want string) {
 	t.Helper()
 	var got, wanted any
@@ -63,11 +23,24 @@ func requireJSON(t *testing.T, v any, want string) {
 	err = errors.Join(err, json.Unmarshal(encoded, &got), json.Unmarshal([]byte(want), &wanted))
 	require.NoError(t, err)
 	if fmt.Sprint(got) != fmt.Sprint(wanted) { // package fmt sorts the keys
-		t.Errorf("got %s, want %s", encoded, want)
+		t.Fatalf("JSON = %s, want %s", encoded, want)
 	}
 }
 
-func TestAConfigIsReadFromJSONAndYAMLAndWrittenAsItWasRead(t *testing.T) {
+// requireConfigCause requires that err is a ConfigError with the cause and without the password "hush".
+func requireConfigCause(t *testing.T, input string, err error, cause string) {
+	t.Helper()
+	_, ok := errors.AsType[*redlock.ConfigError](err)
+	if !ok || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "hush") {
+		t.Fatalf("%.60q: got %v, want a *ConfigError with %q and no password", input, err, cause)
+	}
+}
+
+// unusedClient returns a client that never connects, and so need not be closed.
+func unusedClient(addr string) *redis.Client { return redis.NewClient(&redis.Options{Addr: addr}) }
+
+// A Config that is decoded from JSON or YAML encodes to the same document.
+func TestConfig_RoundTrip(t *testing.T) {
 	text := `{"nodes":[{"host":"a","port":6379},{"host":"b","port":1,"db":2}],"ttl":"30s","node_timeout":"50ms",` +
 		`"retry_delay_min":"10ms","retry_delay_max":"1s","attempts":3,"drift_factor":0.02,"margin":"5ms",` +
 		`"key_prefix":"app:","owner":"<billing>","auto_renew":true,"renew_interval":"3s","restart_guard":"1m0s"}`
@@ -83,7 +56,8 @@ func TestAConfigIsReadFromJSONAndYAMLAndWrittenAsItWasRead(t *testing.T) {
 	}
 }
 
-func TestReadingAConfigChangesWhatItsKeysNameAndNothingWhereItFails(t *testing.T) {
+// Decoding changes only the fields that the document has, and none if it fails.
+func TestConfig_PartialUpdate(t *testing.T) {
 	cfg := redlock.Config{TTL: time.Second, Owner: "billing"}
 	for _, c := range []struct{ given, want string }{
 		{`null`, `{"ttl":"1s","owner":"billing"}`},
@@ -97,7 +71,8 @@ func TestReadingAConfigChangesWhatItsKeysNameAndNothingWhereItFails(t *testing.T
 	}
 }
 
-func TestANodeOfTheCallersOwnStructIsRead(t *testing.T) {
+// A Node can be decoded as a field of the caller's own struct.
+func TestConfig_NodeField(t *testing.T) {
 	var own struct{ N redlock.Node }
 	require.NoError(t, json.Unmarshal([]byte(`{"N": "redis://:pw@a/1"}`), &own))
 	require.Equal(t, "Password", own.N.Password, "pw")
@@ -106,19 +81,8 @@ func TestANodeOfTheCallersOwnStructIsRead(t *testing.T) {
 	require.Equal(t, "DB after the error", own.N.DB, 1)
 }
 
-func TestNodesOfThisPackageCanBeMixedWithOtherForms(t *testing.T) {
-	client := unusedClient("c:1")
-	nodes, err := redlock.ParseNodes([]any{
-		redlock.Addr("a", 1), &redlock.Node{Host: "b"}, client, redlock.Client(client), "redis://d",
-	})
-	require.NoError(t, err)
-	requireJSON(t, nodes,
-		`[{"host":"a","port":1},{"host":"b"},{"client":"c:1"},{"client":"c:1"},{"host":"d","port":6379}]`)
-	_, err = redlock.ParseNodes([]redlock.Node{redlock.Addr("a", 1), {}})
-	requirelock.ConfigError(t, err, "nodes[1].host")
-}
-
-func TestWhatIsWrittenOfAConfigReadsBackWithoutItsSecrets(t *testing.T) {
+// An encoded Config has no credentials, and can be decoded again.
+func TestConfig_EncodesNoSecrets(t *testing.T) {
 	nodes, err := redlock.ParseNodes("rediss://u:secret99@a:1/2?timeout=1.5&client_name=x unix://:secret99@/b?db=1 " +
 		"redis://:secret99@c,d/5?master=m&sentinel_username=u&sentinel_password=secret99&sentinel_tls=1&replicas=1")
 	require.NoError(t, err)
@@ -128,4 +92,42 @@ func TestWhatIsWrittenOfAConfigReadsBackWithoutItsSecrets(t *testing.T) {
 	var back redlock.Config
 	require.NoError(t, json.Unmarshal([]byte(want), &back))
 	requireJSON(t, back, want)
+}
+
+// Invalid JSON is reported with its position and cause.
+func TestConfig_InvalidJSON(t *testing.T) {
+	for input, cause := range map[string]string{
+		"{\"nodes\":\"a\",\n\"nodes\":\"b\"}": "line 2, column 7: duplicate key nodes",
+		`{"nodes":"a","Nodes":"b"}`:           "more than once",
+		`{"nodes":"a",}`:                      "extra comma",
+		`{"nodes":["a" "b"]}`:                 "missing comma",
+		`{'nodes':1}`:                         "double quotes",
+		`{"owner":"\hush"}`:                   "backslash",
+		`{// hush`:                            "comments",
+		``:                                    "end of input",
+	} {
+		requireConfigCause(t, input, new(redlock.Config).UnmarshalJSON([]byte(input)), cause)
+	}
+}
+
+// Oversized input is rejected, whichever way it arrives.
+func TestConfig_Limits(t *testing.T) {
+	long := strings.Repeat("a", 64<<10+1)
+	cycle := []any{nil}
+	cycle[0] = cycle
+	for name, input := range map[string]any{
+		"nodes": make([]redlock.Node, 100000), "text": strings.Repeat("a ", 1001), "URI": long, "cycle": cycle,
+		"password":  redlock.Node{Host: "a", Password: long},
+		"Sentinels": strings.Repeat("a,", 1000) + "a?master=m",
+	} {
+		_, err := redlock.ParseNodes(input)
+		requireConfigCause(t, name, err, "the limit is")
+	}
+	_, err := redlock.New(redlock.Config{KeyPrefix: long})
+	requireConfigCause(t, "prefix", err, "key_prefix: too long")
+	requireConfigCause(t, "document", new(redlock.Config).UnmarshalJSON(make([]byte, 1<<20+1)), "the limit is")
+	entries := `{"owner": [` + strings.Repeat("1,", 100000) + "1]}"
+	requireConfigCause(t, "entries", new(redlock.Config).UnmarshalJSON([]byte(entries)), "the limit is")
+	_, err = redlock.ParseNode("redis://:p/" + strings.Repeat("@", 20000) + "a")
+	requireConfigCause(t, "@", err, "percent-encode")
 }

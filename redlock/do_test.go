@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -15,6 +17,102 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
+
+// loopDo makes callers repeat 20ms of work under "a" until the test ends, and counts their turns.
+func loopDo(r *rig, callers int) *atomic.Int64 {
+	turns := new(atomic.Int64)
+	var loops sync.WaitGroup
+	r.t.Cleanup(loops.Wait)
+	for range callers {
+		loops.Go(func() {
+			for r.t.Context().Err() == nil {
+				_ = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
+					turns.Add(1)
+					sleep(20 * time.Millisecond)
+					return nil
+				})
+			}
+		})
+	}
+	return turns
+}
+
+var errWork = errors.New("work failed")
+
+// Do calls its function with the lock held, passes on its error or panic, and releases the lock
+// however the function ends.
+func TestDo_Releases(t *testing.T) {
+	type outcome struct {
+		returned bool
+		err      error
+		panicked any
+	}
+	type testCase struct {
+		fn   func(context.Context, *redlock.Lock) error
+		want outcome
+	}
+	forEachCase(t, 3, redlock.Config{}, map[string]testCase{
+		"returns": {noWork, outcome{returned: true}},
+		"fails": {
+			func(context.Context, *redlock.Lock) error { return errWork },
+			outcome{returned: true, err: errWork},
+		},
+		"unlocks": {
+			func(ctx context.Context, lock *redlock.Lock) error { return lock.Unlock(ctx) },
+			outcome{returned: true},
+		},
+		"outlives ctx": {
+			func(ctx context.Context, _ *redlock.Lock) error { <-ctx.Done(); return nil },
+			outcome{returned: true},
+		},
+		"panics": {
+			func(context.Context, *redlock.Lock) error { panic(errWork) },
+			outcome{panicked: errWork},
+		},
+		"Goexit": {
+			func(context.Context, *redlock.Lock) error { runtime.Goexit(); return nil },
+			outcome{},
+		},
+	}, func(t *testing.T, r *rig, c testCase) {
+		var got outcome
+		callsWithLock := 0
+		ctx := withTimeout(t, time.Minute)
+		var caller sync.WaitGroup
+		caller.Go(func() {
+			defer func() { got.panicked = recover() }()
+			got.err = r.Do(ctx, "a", func(ctx context.Context, lock *redlock.Lock) error {
+				if held, _ := lock.IsHeld(ctx); held {
+					callsWithLock++
+				}
+				return c.fn(ctx, lock)
+			})
+			got.returned = true
+		})
+		caller.Wait()
+		synctest.Wait()
+		require.Equal(t, "calls of the function with the lock held", callsWithLock, 1)
+		require.Equal(t, "panic of Do", got.panicked, c.want.panicked)
+		require.Equal(t, "error of Do", got.err, c.want.err)
+		require.Equal(t, "Do returned", got.returned, c.want.returned)
+		r.requireKeys("a", 0)
+	})
+}
+
+// Do renews the lock until its function returns, even after the context is done.
+func TestDo_Renews(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
+		start := time.Now()
+		require.NoError(t, r.Do(withTimeout(t, 10*time.Second), "a", func(ctx context.Context, lock *redlock.Lock) error {
+			for range 60 {
+				advance(time.Second)
+				require.NoError(t, lock.Err())
+			}
+			require.ErrorIs(t, ctx.Err(), context.DeadlineExceeded)
+			return nil
+		}))
+		require.Equal(t, "duration of Do", time.Since(start), time.Minute)
+	})
+}
 
 // ErrReleaseFailed tells finished work from work that never ran.
 func TestDo_ReleaseFailed(t *testing.T) {
@@ -56,75 +154,6 @@ func TestDo_Nested(t *testing.T) {
 		}))
 		later.Wait()
 	})
-}
-
-// WithWait outlasts an outage, does not limit the function, and does not hold up callers without it.
-func TestWithWait_Outage(t *testing.T) {
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		each(r.nodes, (*fakeredis.Node).Kill)
-		time.AfterFunc(8*time.Second, func() { each(r.nodes, (*fakeredis.Node).Start) })
-		var queued sync.WaitGroup
-		queued.Go(func() {
-			sleep(time.Millisecond)
-			if _, err := r.Lock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("Lock without WithWait = %v, want ErrNoQuorum", err)
-			}
-		})
-		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			sleep(20 * time.Second)
-			return ctx.Err()
-		}, redlock.WithWait(11*time.Second)))
-		queued.Wait()
-	})
-}
-
-// When WithWait runs out, the error is the outcome and no context's.
-func TestWithWait_Exhausted(t *testing.T) {
-	type row struct {
-		prepare func(*rig)
-		want    error
-	}
-	forEachCase(t, 3, redlock.Config{}, map[string]row{
-		"held elsewhere": {func(r *rig) { r.mustLock(r.newManager(redlock.Config{}), "a") }, redlock.ErrTaken},
-		"held here":      {func(r *rig) { r.mustLock(r.Manager, "a") }, redlock.ErrTaken},
-		"killed":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Kill) }, redlock.ErrNoQuorum},
-		"paused":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Pause) }, redlock.ErrNoQuorum},
-	}, func(t *testing.T, r *rig, row row) {
-		row.prepare(r)
-		var callers sync.WaitGroup
-		for _, wait := range []time.Duration{5 * time.Second, time.Second} {
-			callers.Go(func() {
-				start := time.Now()
-				_, err := r.Lock(t.Context(), "a", redlock.WithWait(wait))
-				if !errors.Is(err, row.want) || errors.Is(err, context.DeadlineExceeded) || time.Since(start) != wait {
-					t.Errorf("got %v after %v, want %v after %v", err, time.Since(start), row.want, wait)
-				}
-			})
-			advance(time.Millisecond)
-		}
-		callers.Wait()
-		_, err := r.Lock(t.Context(), "a", redlock.WithWait(0))
-		require.ErrorIs(t, err, row.want)
-	})
-}
-
-// loopDo makes callers repeat 20ms of work under "a" until the test ends, and counts their turns.
-func loopDo(r *rig, callers int) *atomic.Int64 {
-	turns := new(atomic.Int64)
-	var loops sync.WaitGroup
-	r.t.Cleanup(loops.Wait)
-	for range callers {
-		loops.Go(func() {
-			for r.t.Context().Err() == nil {
-				_ = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
-					turns.Add(1)
-					sleep(20 * time.Millisecond)
-					return nil
-				})
-			}
-		})
-	}
-	return turns
 }
 
 // A process that loops does not starve one that is farther from the nodes.

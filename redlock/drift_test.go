@@ -10,9 +10,9 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// No call shows this, as a test can set no clock: it moves the monotonic reading of a
-// time, the second of its three words.
-func TestALockIsOverWhenEitherClockSaysSo(t *testing.T) {
+// A lock expires when either the wall clock or the monotonic clock reaches its end. A test cannot set
+// a clock, so this one moves the monotonic reading of a time, which is the second of its three words.
+func TestDrift_EitherClock(t *testing.T) {
 	now := time.Now()
 	for name, d := range map[string]time.Duration{
 		"the wall clock was set back":                            time.Hour,
@@ -29,8 +29,9 @@ func TestALockIsOverWhenEitherClockSaysSo(t *testing.T) {
 	}
 }
 
-// No call shows this either: in fake time no timer is late.
-func TestALockWhoseTimerIsLateIsOverAllTheSame(t *testing.T) {
+// A lock has expired after Until even if its timer has not fired. The test uses the lock's fields,
+// because no timer is late in fake time.
+func TestDrift_LateTimer(t *testing.T) {
 	for name, ask := range map[string]func(*Lock) error{
 		"asked": (*Lock).Err,
 		"extended after its time": func(l *Lock) error {

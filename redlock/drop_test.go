@@ -1,7 +1,6 @@
 package redlock_test
 
 import (
-	"fmt"
 	"runtime"
 	"testing"
 	"time"
@@ -49,7 +48,7 @@ func requireDisconnected(r *rig) {
 }
 
 // A dropped manager leaves no connection, whatever it has done. The bubble fails if it leaves a goroutine.
-func TestDrop(t *testing.T) {
+func TestDrop_LeavesNothing(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig, *redlock.Manager){
 		"unlock": func(r *rig, m *redlock.Manager) { r.mustUnlock(r.mustLock(m, "a", redlock.WithTTL(time.Hour))) },
 		"detach": func(r *rig, m *redlock.Manager) {
@@ -77,16 +76,6 @@ func TestDrop(t *testing.T) {
 		use(r, m)
 		requireDisconnected(r)
 	})
-}
-
-// waitBehindKey has m wait two seconds for a key with the given TTL.
-func waitBehindKey(r *rig, m *redlock.Manager, ttl time.Duration) {
-	for _, n := range r.nodes {
-		n.Set("a", "theirs", ttl)
-	}
-	if lock, err := m.Lock(r.t.Context(), "a", redlock.WithWait(2*time.Second)); err == nil {
-		r.mustUnlock(lock)
-	}
 }
 
 // A manager for one request gives up its Pub/Sub connections without the garbage collector. One that
@@ -132,31 +121,6 @@ func TestDrop_PendingRelease(t *testing.T) {
 		r.nodes[2].Start()
 		requireDisconnected(r)
 		r.requireKeys("a", 0)
-	})
-}
-
-// The first lock of a manager sends under 1.5 kB to a server that has the scripts.
-func TestFirstLock_Bytes(t *testing.T) {
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		r.mustUnlock(r.mustLock(r.Manager, "a"))
-		var cfg redlock.Config
-		if len(r.clients) > 0 {
-			cfg.Nodes = []redlock.Node{redlock.Client(r.clients[0])}
-		}
-		before := r.commandCount()
-		r.mustUnlock(r.mustLock(r.newManager(cfg), "a"))
-		size := 0
-		commands := r.nodes[0].Commands()[before:]
-		for _, c := range commands {
-			size += len("*1\r\n")
-			for _, arg := range append(c.Args, c.Name) {
-				size += len(fmt.Sprintf("$%d\r\n%s\r\n", len(arg), arg))
-			}
-		}
-		t.Log(len(commands), "commands,", size, "bytes")
-		if size >= 1500 {
-			t.Errorf("the first lock sent %d bytes, want less than 1500: %v", size, commands)
-		}
 	})
 }
 

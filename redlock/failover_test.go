@@ -3,73 +3,13 @@ package redlock_test
 import (
 	"context"
 	"net"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-func TestANodeBehindAFailoverAddressVotesWithWhicheverMasterIsThere(t *testing.T) {
-	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
-		at := 0
-		for _, next := range []int{3, 0, 3, 0} {
-			r.connect()
-			lock := r.mustLock(r.Manager, "a")
-			r.requireKeys("a", 3)
-			if !r.nodes[at].Exists("a") {
-				t.Errorf("the address leads to server %d, which does not have the key", at)
-			}
-			r.mustUnlock(lock)
-			leadTo(leads, next)
-			r.nodes[at].KillClients()
-			at = next
-			advance(time.Second)
-		}
-	})
-}
-
-func TestAServerThatBecomesAReplicaIsLeftAndItsAddressDialledAgain(t *testing.T) {
-	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
-		r.connect()
-		r.nodes[0].SetRole("slave")
-		r.nodes[0].FailWith("set", "READONLY You can't write against a read only replica.")
-		leadTo(leads, 3)
-		r.mustUnlock(r.mustLock(r.Manager, "a")) // on the other two; this one is found out
-		advance(time.Second)
-		r.mustLock(r.Manager, "a")
-		r.requireKeys("a", 3)
-		require.Equal(t, "connections to the replica", len(r.nodes[0].Conns()), 0)
-		require.Equal(t, "EXISTS a on the new master", r.nodes[3].Exists("a"), true)
-	})
-}
-
-func TestAServerThatHasBecomeAWritableReplicaVotesNoLonger(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[0].SetRole("slave")
-		advance(6 * time.Second) // it refuses nothing: only a question tells its role
-		r.mustLock(r.Manager, "a")
-		r.requireKeys("a", 2)
-	})
-}
-
-func TestALoadBalancerIsRefusedWhileItLeadsToSeveralMastersAndNotForGood(t *testing.T) {
-	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
-		r.connect()
-		leadInTurn(leads, 0, 3)
-		r.nodes[0].KillClients()
-		advance(time.Second)
-		require.ErrorAs[*redlock.ConfigError](t, r.Ping(t.Context()))
-		leadTo(leads, 3)
-		advance(10 * time.Second)
-		r.connect()
-	})
-}
 
 // behindAnAddress runs f with a manager on three nodes. The address of the first one
 // leads to the server that the function in leads names at each dial: 0, or 3.
@@ -99,54 +39,87 @@ func leadInTurn(leads *atomic.Pointer[func() int], servers ...int) {
 	leads.Store(&inTurn)
 }
 
-// An address that leads to several masters in turn is refused before it grants a lock. One that leads
-// to a master and its replica is not.
-func TestBalancer_FirstUse(t *testing.T) {
-	kinds := map[string]func(*rig, dialer) redlock.Node{
-		"address": func(_ *rig, dial dialer) redlock.Node { return redlock.Node{Host: "redis.internal", Dialer: dial} },
-		"client": func(r *rig, dial dialer) redlock.Node {
-			return redlock.Client(r.newClient(redis.Options{Addr: "redis.internal:6379", Dialer: dial}))
-		},
-		"busy client": func(r *rig, dial dialer) redlock.Node {
-			client := r.newClient(redis.Options{Addr: "redis.internal:6379", Dialer: dial})
-			(&application{client: client}).fillPools(r.t.Context())
-			return redlock.Client(client)
-		},
-		"one connection": func(r *rig, dial dialer) redlock.Node {
-			options := redis.Options{Addr: "redis.internal:6379", Dialer: dial, PoolSize: 1, PipelinePoolSize: -1}
-			return redlock.Client(r.newClient(options))
-		},
-	}
-	forEachCase(t, 2, redlock.Config{}, kinds, func(t *testing.T, r *rig, kind func(*rig, dialer) redlock.Node) {
-		r.setRoundTrip(rtt)
-		var leads atomic.Pointer[func() int]
-		leadInTurn(&leads, 0, 1)
-		m := r.newManager(redlock.Config{Nodes: []redlock.Node{kind(r,
-			func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return r.net.DialContext(ctx, network, nodeAddress((*leads.Load())()))
-			})}})
-		for range 20 {
-			if _, err := m.TryLock(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "load balancer") {
-				t.Fatalf("TryLock = %v, want an error about the load balancer", err)
+// A node votes with whichever master its address leads to.
+func TestFailover_AddressMoves(t *testing.T) {
+	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
+		at := 0
+		for _, next := range []int{3, 0, 3, 0} {
+			r.connect()
+			lock := r.mustLock(r.Manager, "a")
+			r.requireKeys("a", 3)
+			if !r.nodes[at].Exists("a") {
+				t.Errorf("the address leads to server %d, which does not have the key", at)
 			}
+			r.mustUnlock(lock)
+			leadTo(leads, next)
+			r.nodes[at].KillClients()
+			at = next
 			advance(time.Second)
 		}
-		r.requireKeys("a", 0)
-
-		r.nodes[1].SetRole("slave")
-		advance(time.Minute)
-		require.NoError(t, m.Ping(t.Context()))
 	})
 }
 
-// Managers on one client check its address only once.
-func TestBalancer_SharedClient(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		a := newApplication(r, redis.Options{})
-		before := a.dials.Load()
-		for range 10 {
-			require.NoError(t, r.newManager(onClient(a.client)).Ping(t.Context()))
-		}
-		require.Equal(t, "new connections", a.dials.Load()-before, 0)
+// A manager leaves a server that replies READONLY, and dials its address again.
+func TestFailover_ReadOnlyReplica(t *testing.T) {
+	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
+		r.connect()
+		r.nodes[0].SetRole("slave")
+		r.nodes[0].FailWith("set", "READONLY You can't write against a read only replica.")
+		leadTo(leads, 3)
+		r.mustUnlock(r.mustLock(r.Manager, "a")) // on the other two; this one is found out
+		advance(time.Second)
+		r.mustLock(r.Manager, "a")
+		r.requireKeys("a", 3)
+		require.Equal(t, "connections to the replica", len(r.nodes[0].Conns()), 0)
+		require.Equal(t, "EXISTS a on the new master", r.nodes[3].Exists("a"), true)
+	})
+}
+
+// A server that has become a writable replica stops voting.
+func TestFailover_WritableReplica(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[0].SetRole("slave")
+		advance(6 * time.Second) // it refuses nothing: only a question tells its role
+		r.mustLock(r.Manager, "a")
+		r.requireKeys("a", 2)
+	})
+}
+
+// A call succeeds if the address of a demoted master already leads to its successor.
+func TestFailover_DemotedMaster(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		r.connect()
+		r.net.Redirect("10.0.0.1:6379", r.net.Start(t, "10.0.0.9:6379"))
+		r.nodes[0].Demote()
+		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		_ = r.Close(t.Context()) // it may report the demoted master
+	})
+}
+
+// A demoted master gives no answer about a lock, although it would run a script that only reads.
+func TestFailover_StaleReads(t *testing.T) {
+	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *redlock.Lock) error{
+		"IsHeld": func(ctx context.Context, _ *rig, l *redlock.Lock) error {
+			_, err := l.IsHeld(ctx)
+			return err
+		},
+		"Inspect": func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+			_, err := r.Inspect(ctx, "a")
+			return err
+		},
+		"Extend without the key": func(ctx context.Context, r *rig, l *redlock.Lock) error {
+			r.nodes[0].FlushAll()
+			return l.Extend(ctx, 0)
+		},
+		"Unlock without the key": func(ctx context.Context, r *rig, l *redlock.Lock) error {
+			r.nodes[0].FlushAll()
+			return l.Unlock(ctx)
+		},
+	}, func(t *testing.T, r *rig, call func(context.Context, *rig, *redlock.Lock) error) {
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[0].Demote()
+		require.ErrorIs(t, call(t.Context(), r, lock), redlock.ErrNoQuorum)
+		r.nodes[0].SetRole("master")
 	})
 }

@@ -3,14 +3,12 @@ package redlock_test
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
@@ -18,14 +16,13 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// vault is a resource that keeps the highest fence that it was shown, and refuses a
-// lower one.
-type vault struct {
+// A fencedStore is a resource that rejects a fencing token lower than the highest that it has seen.
+type fencedStore struct {
 	mu      sync.Mutex
 	highest uint64
 }
 
-func (v *vault) write(fence uint64) bool {
+func (v *fencedStore) write(fence uint64) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if fence < v.highest {
@@ -35,7 +32,24 @@ func (v *vault) write(fence uint64) bool {
 	return true
 }
 
-func TestEachHolderHasAHigherFenceThanAllBefore(t *testing.T) {
+// advanceFences sets all fencing counters of a node to those of a clock that is ahead by d.
+func advanceFences(node *fakeredis.Node, d time.Duration) {
+	ahead := strconv.FormatInt(time.Now().Add(d).UnixMicro(), 10)
+	for counter := range 1024 {
+		node.Do("HSET", "redlock:{fence}", strconv.Itoa(counter), ahead)
+	}
+}
+
+// requireFenceAfter requires that the fencing token of lock is greater than previous.
+func requireFenceAfter(t *testing.T, lock *redlock.Lock, previous uint64) {
+	t.Helper()
+	if lock.Fence() <= previous {
+		t.Fatalf("Fence = %d, want more than %d", lock.Fence(), previous)
+	}
+}
+
+// Each holder has a higher fencing token than all before it, despite clock jumps, delays and restarts.
+func TestFence_Increases(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(2 * *rounds) {
 		cfg := redlock.Config{TTL: time.Second}
@@ -77,9 +91,9 @@ func TestEachHolderHasAHigherFenceThanAllBefore(t *testing.T) {
 	}
 }
 
-// Without the message to those that granted less, the next holder could get a lower
-// number from them.
-func TestTheNextHolderHasAHigherFenceWhicheverMajorityHeHas(t *testing.T) {
+// The next holder has a higher fencing token whichever majority grants it, because the token is
+// written back to the nodes that proposed a lower one.
+func TestFence_OtherMajority(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advanceFences(r.nodes[0], time.Hour)
 		r.connect()
@@ -91,7 +105,8 @@ func TestTheNextHolderHasAHigherFenceWhicheverMajorityHeHas(t *testing.T) {
 	})
 }
 
-func TestAFenceStaysWithItsLock(t *testing.T) {
+// A lock keeps its fencing token through extension, renewal, repair and Resume.
+func TestFence_Stable(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), redlock.WithAutoRenew(), redlock.WithTTL(time.Minute))
 		fence := lock.Fence()
@@ -112,20 +127,8 @@ func TestAFenceStaysWithItsLock(t *testing.T) {
 	})
 }
 
-func TestHooksAreToldTheFenceOfALock(t *testing.T) {
-	var told []uint64
-	tell := func(e redlock.LockEvent) { told = append(told, e.Fence) }
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithFence())
-		require.NoError(t, lock.Extend(t.Context(), 0))
-		r.mustUnlock(lock)
-		if want := lock.Fence(); want == 0 || !slices.Equal(told, []uint64{want, want, want}) {
-			t.Errorf("they were told %d, want %d", told, want)
-		}
-	}, redlock.WithHooks(redlock.Hooks{Acquired: tell, Extended: tell, Released: tell}))
-}
-
-func TestALockIsResumedWithItsFenceWhicheverNodesAreLeft(t *testing.T) {
+// Resume recovers the fencing token from any majority.
+func TestFence_ResumeNodeDown(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
 		"one that expires": redlock.WithTTL(time.Hour), "one without expiry": redlock.WithNoExpiry(),
 	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
@@ -144,7 +147,8 @@ func TestALockIsResumedWithItsFenceWhicheverNodesAreLeft(t *testing.T) {
 	})
 }
 
-func TestATokenThatIsUsedAgainHasAHigherFence(t *testing.T) {
+// A caller-chosen token gets a higher fencing token each time it is used.
+func TestFence_ReusedToken(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		opts := []redlock.LockOption{redlock.WithToken("mine"), redlock.WithFence()}
 		first := r.mustLock(r.Manager, "a", opts...)
@@ -155,7 +159,8 @@ func TestATokenThatIsUsedAgainHasAHigherFence(t *testing.T) {
 	})
 }
 
-func TestLocksWithAndWithoutAFenceExcludeEachOther(t *testing.T) {
+// Locks with and without a fencing token exclude each other.
+func TestFence_ExcludesPlainLocks(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		other := r.newManager(redlock.Config{})
 		for _, opts := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
@@ -169,7 +174,8 @@ func TestLocksWithAndWithoutAFenceExcludeEachOther(t *testing.T) {
 	})
 }
 
-func TestThousandsOfResourcesShareTheCountersOfANode(t *testing.T) {
+// All resources share one key with at most 1024 counters.
+func TestFence_BoundedCounters(t *testing.T) {
 	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		for i := range 1100 {
@@ -183,14 +189,14 @@ func TestThousandsOfResourcesShareTheCountersOfANode(t *testing.T) {
 	})
 }
 
-// A holder is stopped for longer than its TTL, and then writes. With a fence the
-// resource refuses it; without, the same run shows how often the late write would win.
-func TestAResourceThatChecksTheFenceIsNeverWrittenByAPausedHolder(t *testing.T) {
+// A resource that checks fencing tokens rejects the write of a holder that was paused beyond its TTL.
+// The run must contain such writes.
+func TestFence_PausedHolder(t *testing.T) {
 	t.Parallel()
 	stale := 0
 	for seed := range uint64(2 * *rounds) {
 		bubble(t, 3, redlock.Config{TTL: 100 * time.Millisecond}, func(t *testing.T, r *rig) {
-			var protected vault
+			var protected fencedStore
 			var mu sync.Mutex
 			var order []uint64 // of the writes that were accepted
 			newest := uint64(0)
@@ -233,110 +239,8 @@ func TestAResourceThatChecksTheFenceIsNeverWrittenByAPausedHolder(t *testing.T) 
 	}
 }
 
-func guarded() redlock.Config {
-	return redlock.Config{TTL: 10 * time.Second, RestartGuard: time.Minute}
-}
-
-func TestANodeThatHasForgottenALockGivesItToNobodyBeforeItsEnd(t *testing.T) {
-	for name, forget := range map[string]func(*fakeredis.Node){
-		"a restart without data": func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() },
-		"FLUSHALL":               (*fakeredis.Node).FlushAll,
-		"a failover to a replica that lacks it": func(n *fakeredis.Node) {
-			n.SetRole("slave")
-			n.Do("DEL", "a")
-			n.SetRole("master")
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			bubble(t, 3, guarded(), func(t *testing.T, r *rig) {
-				_ = r.Ping(t.Context())
-				advance(63 * time.Second) // the new nodes are admitted, and were waited for once
-				require.NoError(t, r.Ping(t.Context()))
-				other := r.newManager(guarded())
-				require.NoError(t, other.Ping(t.Context()))
-				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
-				r.nodes[2].Do("DEL", "a") // as if only two had it
-				forget(r.nodes[0])
-				for lock.Valid() {
-					_, _ = r.TryLock(t.Context(), "b") // it may admit the node, and must not
-					if got, err := other.TryLock(t.Context(), "a"); err == nil {
-						t.Fatalf("TryLock = %v while the first holder is valid, want an error", got)
-					}
-					advance(time.Second)
-				}
-				advance(5 * time.Second)
-				r.nodes[1].Kill() // its vote is needed again
-				advance(time.Second)
-				r.mustLock(other, "a")
-			})
-		})
-	}
-}
-
-func TestWithoutTheGuardANodeThatForgetsCanGiveAHeldLockAway(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[2].Kill()
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
-		r.nodes[0].Kill()
-		r.nodes[0].StartEmpty()
-		r.nodes[2].Start()
-		advance(time.Second)
-		r.mustLock(r.newManager(redlock.Config{}), "a")
-		require.Equal(t, "Valid", lock.Valid(), true)
-	})
-}
-
-func TestANewDeploymentWaitsForTheGuardOnceOrIsAdmitted(t *testing.T) {
-	t.Parallel()
-	var log strings.Builder
-	down := 0
-	hooks := redlock.Hooks{NodeDown: func(redlock.NodeEvent) { down++ }}
-	bubble(t, 3, guarded(), func(t *testing.T, r *rig) {
-		_ = r.Ping(t.Context())
-		advance(time.Second)
-		_, err := r.TryLock(t.Context(), "a")
-		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.ErrorContains(t, err, "quarantined until 2000-01-01")
-		if !strings.Contains(log.String(), "redlock: node is quarantined until ") || down != 3 {
-			t.Errorf("NodeDown was called %d times, want 3 and a warning about the quarantine in:\n%s", down, &log)
-		}
-		require.NoError(t, r.Admit(t.Context()))
-		r.mustUnlock(r.mustLock(r.Manager, "a"))
-
-		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() })
-		begun := time.Now()
-		lock, err := r.Lock(withTimeout(t, time.Hour), "a")
-		for errors.Is(err, redlock.ErrNoQuorum) {
-			lock, err = r.Lock(withTimeout(t, time.Hour), "a")
-		}
-		waited := time.Since(begun)
-		require.NoError(t, err)
-		require.Between(t, "elapsed time", waited, time.Minute, 63*time.Second)
-		r.mustUnlock(lock)
-		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.Start() }) // a planned restart, with the data
-		require.NoError(t, r.Admit(t.Context()))
-		synctest.Wait()
-		r.mustLock(r.Manager, "a")
-	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), redlock.WithHooks(hooks))
-}
-
-func TestNodesAreRestartedOrReplacedOneAfterTheOtherWhileLocksAreTaken(t *testing.T) {
-	t.Parallel()
-	bubble(t, 3, guarded(), func(t *testing.T, r *rig) {
-		require.NoError(t, r.Admit(t.Context()))
-		for _, node := range r.nodes {
-			node.Kill()
-			node.StartEmpty()
-			for range 63 { // then it votes: the next one is away
-				r.mustUnlock(r.mustLock(r.Manager, "a"))
-				advance(time.Second)
-			}
-		}
-	})
-}
-
-func TestAFenceThatTooFewNodesAgreeOnIsAnErrorThatCanBeRead(t *testing.T) {
+// If too few nodes store the fencing token, the error reports the votes.
+func TestFence_NoQuorum(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advanceFences(r.nodes[0], time.Hour)
 		r.nodes[2].Set("a", "another's", 0)
@@ -356,6 +260,24 @@ func TestAFenceThatTooFewNodesAgreeOnIsAnErrorThatCanBeRead(t *testing.T) {
 	})
 }
 
+// A late grant does not change the fence while a node is down.
+func TestFence_LateGrantNodeDown(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		advanceFences(r.nodes[2], time.Hour)
+		r.connect()
+		r.nodes[2].SetDelay(0, 300*time.Millisecond)
+		l := r.mustLock(r.Manager, "a", redlock.WithFence(), jobToken)
+		advance(time.Second)
+		r.clearFaults(2)
+		r.nodes[0].Kill()
+		s, err := r.Inspect(t.Context(), "a")
+		if err != nil || s.Fence != l.Fence() {
+			t.Errorf("got %d, %v, want %d", s.Fence, err, l.Fence())
+		}
+		require.NoError(t, l.Detach())
+	})
+}
+
 // After a loss of data, a caller that was slow to connect still gets a higher fencing token.
 func TestFence_SlowCallerAfterRestart(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -372,18 +294,28 @@ func TestFence_SlowCallerAfterRestart(t *testing.T) {
 	})
 }
 
-// advanceFences sets all fencing counters of a node to those of a clock that is ahead by d.
-func advanceFences(node *fakeredis.Node, d time.Duration) {
-	ahead := strconv.FormatInt(time.Now().Add(d).UnixMicro(), 10)
-	for counter := range 1024 {
-		node.Do("HSET", "redlock:{fence}", strconv.Itoa(counter), ahead)
-	}
-}
-
-// requireFenceAfter requires that the fencing token of lock is greater than previous.
-func requireFenceAfter(t *testing.T, lock *redlock.Lock, previous uint64) {
-	t.Helper()
-	if lock.Fence() <= previous {
-		t.Fatalf("Fence = %d, want more than %d", lock.Fence(), previous)
-	}
+// A late grant with a higher fencing token does not change the lock's token.
+func TestFence_LateGrant(t *testing.T) {
+	forEachCase(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
+		func(t *testing.T, r *rig, lost bool) {
+			advanceFences(r.nodes[2], time.Hour)
+			r.connect()
+			r.nodes[2].SetDelay(10*time.Millisecond, 0)
+			r.nodes[2].DropReplies(lost)
+			lock := r.mustLock(r.Manager, "a", redlock.WithFence())
+			require.NoError(t, lock.Detach())
+			advance(time.Second)
+			r.nodes[2].DropReplies(false)
+			if !lost {
+				r.nodes[0].Kill()
+			}
+			other := r.newManager(redlock.Config{})
+			state, err := other.Inspect(t.Context(), "a")
+			require.NoError(t, err)
+			resumed, err := other.Resume(t.Context(), "a", lock.Token())
+			require.NoError(t, err)
+			if state.Fence != lock.Fence() || resumed.Fence() != lock.Fence() {
+				t.Errorf("Inspect reports %d and Resume %d, want %d", state.Fence, resumed.Fence(), lock.Fence())
+			}
+		})
 }

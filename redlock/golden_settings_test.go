@@ -17,7 +17,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -30,21 +29,19 @@ import (
 
 const errorsGolden = "testdata/errors.golden"
 
-// TestTheTextOfEveryErrorOfASettingIsThatOfTheGoldenFile: where the heading of an
-// error is what a user wrote, a new one is added to the file alone. After a change:
-//
-//	go test ./redlock -run TheTextOfEveryError -update
-func TestTheTextOfEveryErrorOfASettingIsThatOfTheGoldenFile(t *testing.T) {
+// The errors of nodes, settings and arguments are those in testdata/errors.golden. Where a heading is
+// the input itself, a new case is added to that file alone.
+func TestGolden_Settings(t *testing.T) {
 	t.Parallel()
 	golden := "The errors of nodes, settings and arguments.\n"
 	for _, section := range []struct {
 		title string
-		all   []told
+		all   []errorCase
 	}{
 		{"Nodes", nodeErrors},
 		{"Settings", settingErrors},
-		{"Settings as they are written", written(t, "Settings as they are written", readSettings)},
-		{"Nodes as they are written", written(t, "Nodes as they are written", readNodes)},
+		{"Settings as they are written", casesFromHeadings(t, "Settings as they are written", readSettings)},
+		{"Nodes as they are written", casesFromHeadings(t, "Nodes as they are written", readNodes)},
 		{"Arguments and options", argumentErrors},
 	} {
 		golden += fmt.Sprintf("\n== %s\n", section.title)
@@ -56,18 +53,15 @@ func TestTheTextOfEveryErrorOfASettingIsThatOfTheGoldenFile(t *testing.T) {
 				t.Errorf("%s: %v is not a single line with a field, a cause and no secret", c.what, err)
 				continue
 			}
-			golden += fmt.Sprintf("\n%s\n\t%s\n", c.what, inLinuxWords.Replace(err.Error()))
+			golden += fmt.Sprintf("\n%s\n\t%s\n", c.what, linuxErrorTexts.Replace(err.Error()))
 		}
 	}
-	compareWithGolden(t, errorsGolden, golden, *update)
+	compareWithGolden(t, errorsGolden, golden)
 }
-
-var inLinuxWords = strings.NewReplacer(syscall.ENOENT.Error(), "no such file or directory",
-	syscall.ECONNREFUSED.Error(), "connection refused", syscall.ECONNRESET.Error(), "connection reset by peer")
 
 var isWellFormed = regexp.MustCompile(`^\S+: \S+ .+$`).MatchString
 
-// ofNode is the error of a Ping of one node, once set has spoilt it.
+// ofNode returns the error of Ping for one node, after set has given it a fault.
 func ofNode(node redlock.Node, set func(n *fakeredis.Node)) func(t *testing.T) error {
 	node.Host = cmp.Or(node.Host, "10.0.0.1")
 	return func(t *testing.T) (err error) {
@@ -80,7 +74,7 @@ func ofNode(node redlock.Node, set func(n *fakeredis.Node)) func(t *testing.T) e
 	}
 }
 
-func asItIs(*fakeredis.Node) {}
+func noFault(*fakeredis.Node) {}
 
 // ofTLS is the error of a Ping of a node with a certificate for example.com.
 func ofTLS(host string, trusted bool, clients tls.ClientAuthType) func(t *testing.T) error {
@@ -101,26 +95,26 @@ func ofTLS(host string, trusted bool, clients tls.ClientAuthType) func(t *testin
 			}()
 			return ours, nil
 		}
-		return ofNode(redlock.Node{Host: host, TLSConfig: &tls.Config{RootCAs: roots}, Dialer: dial}, asItIs)(t)
+		return ofNode(redlock.Node{Host: host, TLSConfig: &tls.Config{RootCAs: roots}, Dialer: dial}, noFault)(t)
 	}
 }
 
-var nodeErrors = []told{
+var nodeErrors = []errorCase{
 	{"nobody listens", ofNode(redlock.Node{}, (*fakeredis.Node).Kill)},
 	{"it accepts, and keeps silent", ofNode(redlock.Node{}, (*fakeredis.Node).Pause)},
 	{"it hangs up, as one that wants TLS does", ofNode(redlock.Node{}, func(n *fakeredis.Node) {
 		n.OnCommand(func(fakeredis.Command) fakeredis.Action { return fakeredis.Action{CutReply: true} })
 	})},
-	{"it speaks no TLS", ofNode(redlock.Node{TLS: true}, asItIs)},
+	{"it speaks no TLS", ofNode(redlock.Node{TLS: true}, noFault)},
 	{"its certificate is of an unknown authority", ofTLS("example.com", false, tls.NoClientCert)},
 	{"its certificate is for another host", ofTLS("redis.internal", true, tls.NoClientCert)},
 	{"it wants a client certificate", ofTLS("example.com", true, tls.RequireAnyClientCert)},
 	{"it wants a password", ofNode(redlock.Node{}, func(n *fakeredis.Node) { n.SetPassword("s3cret") })},
 	{"Credentials fails", ofNode(redlock.Node{Credentials: func(context.Context) (string, string, error) {
 		return "", "", errors.New("the vault is sealed:\ncall its keeper")
-	}}, asItIs)},
+	}}, noFault)},
 	{"the user may not even connect", ofNode(redlock.Node{}, func(n *fakeredis.Node) { n.Deny("ping") })},
-	{"it has no such database", ofNode(redlock.Node{DB: 16}, asItIs)},
+	{"it has no such database", ofNode(redlock.Node{DB: 16}, noFault)},
 	{"its Sentinels are down", ofSentinels((*fakeredis.Node).Kill)},
 	{"its Sentinels want a password", ofSentinels(func(n *fakeredis.Node) { n.SetPassword("s3cret") })},
 }
@@ -140,14 +134,14 @@ func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 	}
 }
 
-// written are the mistakes of a section whose headings are what a user wrote.
-func written(t *testing.T, section string, read func(text string) error) (all []told) {
+// casesFromHeadings returns the cases of a section whose headings are the input itself.
+func casesFromHeadings(t *testing.T, section string, read func(text string) error) (all []errorCase) {
 	t.Helper()
 	_, text, _ := strings.Cut(readFile(t, errorsGolden), "\n== "+section+"\n")
 	text, _, _ = strings.Cut(text, "\n== ")
 	for line := range strings.Lines(text) {
 		if heading := strings.TrimSpace(line); heading != "" && line[0] != '\t' {
-			all = append(all, told{heading, func(*testing.T) error { return read(heading) }})
+			all = append(all, errorCase{heading, func(*testing.T) error { return read(heading) }})
 		}
 	}
 	if len(all) == 0 {
@@ -192,7 +186,7 @@ func ofFields(n redlock.Node) func(t *testing.T) error {
 	return ofConfig(redlock.Config{Nodes: []redlock.Node{redlock.Addr("10.0.0.1", 1), n}})
 }
 
-var settingErrors = []told{
+var settingErrors = []errorCase{
 	{"Attempts: -1", ofConfig(redlock.Config{Attempts: -1})},
 	{"DriftFactor that is no number", ofConfig(redlock.Config{DriftFactor: math.NaN()})},
 	{"YAML that is none", func(*testing.T) error {
@@ -224,9 +218,6 @@ var settingErrors = []told{
 	}},
 }
 
-// unusedClient returns a client that never connects, and so need not be closed.
-func unusedClient(addr string) *redis.Client { return redis.NewClient(&redis.Options{Addr: addr}) }
-
 // ofTry is the error of a TryLock.
 func ofTry(resource string, opts ...redlock.LockOption) func(t *testing.T) error {
 	return onThree(func(t *testing.T, r *rig) error {
@@ -254,7 +245,7 @@ func ofPrefix(prefix string) func(t *testing.T) error {
 }
 
 func ofExtendBy(d time.Duration) func(t *testing.T) error {
-	return held(func(t *testing.T, _ *rig, lock *redlock.Lock) error { return lock.ExtendBy(t.Context(), d) })
+	return withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error { return lock.ExtendBy(t.Context(), d) })
 }
 
 // ofOtherData is the error of a call for a name that a majority keeps a list under.
@@ -265,7 +256,7 @@ func ofOtherData(call func(r *rig) error) func(t *testing.T) error {
 	})
 }
 
-var argumentErrors = []told{
+var argumentErrors = []errorCase{
 	{"TryLock of a name that other data has", ofOtherData(func(r *rig) error { return tryLockReport(r.t.Context(), r) })},
 	{"Lock of it", ofOtherData(func(r *rig) error {
 		_, err := r.Lock(r.t.Context(), "report")
@@ -308,13 +299,13 @@ var argumentErrors = []told{
 	})},
 	{"Admit without a RestartGuard", onThree(func(t *testing.T, r *rig) error { return r.Admit(t.Context()) })},
 	{"Do without a function", onThree(func(t *testing.T, r *rig) error { return r.Do(t.Context(), "report", nil) })},
-	{"Extend by -1s", held(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
+	{"Extend by -1s", withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
 		return lock.Extend(t.Context(), -time.Second)
 	})},
 	{"ExtendBy 0s", ofExtendBy(0)},
 	{"ExtendBy 292 years", ofExtendBy(math.MaxInt64)},
 	{"Unlock of nil", onThree(func(t *testing.T, r *rig) error { return r.Unlock(t.Context(), nil) })},
-	{"Unlock of another manager's lock", held(func(t *testing.T, r *rig, lock *redlock.Lock) error {
+	{"Unlock of another manager's lock", withLock(func(t *testing.T, r *rig, lock *redlock.Lock) error {
 		return r.newManager(redlock.Config{}).Unlock(t.Context(), lock)
 	})},
 	{"Resume without a token", ofResume("")},

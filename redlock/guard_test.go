@@ -1,9 +1,11 @@
 package redlock_test
 
 import (
-	"context"
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -13,14 +15,127 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
+func minuteGuard() redlock.Config {
+	return redlock.Config{TTL: 10 * time.Second, RestartGuard: time.Minute}
+}
+
 func guardOf(guard time.Duration, prefix string) redlock.Config {
 	return redlock.Config{TTL: time.Second, RestartGuard: guard, KeyPrefix: prefix}
 }
 
+// requireNoQuorum requires that TryLock fails with ErrNoQuorum.
 func requireNoQuorum(r *rig, m *redlock.Manager) {
 	r.t.Helper()
 	_, err := m.TryLock(r.t.Context(), "probe")
 	require.ErrorIs(r.t, err, redlock.ErrNoQuorum)
+}
+
+func guardAndTTL(d time.Duration, prefix string) redlock.Config {
+	return redlock.Config{TTL: d, RestartGuard: d, KeyPrefix: prefix}
+}
+
+// A node that has lost its data does not vote until every lock that it may have had has expired.
+func TestGuard_DataLoss(t *testing.T) {
+	for name, forget := range map[string]func(*fakeredis.Node){
+		"a restart without data": func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() },
+		"FLUSHALL":               (*fakeredis.Node).FlushAll,
+		"a failover to a replica that lacks it": func(n *fakeredis.Node) {
+			n.SetRole("slave")
+			n.Do("DEL", "a")
+			n.SetRole("master")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+				_ = r.Ping(t.Context())
+				advance(63 * time.Second) // the new nodes are admitted, and were waited for once
+				require.NoError(t, r.Ping(t.Context()))
+				other := r.newManager(minuteGuard())
+				require.NoError(t, other.Ping(t.Context()))
+				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
+				r.nodes[2].Do("DEL", "a") // as if only two had it
+				forget(r.nodes[0])
+				for lock.Valid() {
+					_, _ = r.TryLock(t.Context(), "b") // it may admit the node, and must not
+					if got, err := other.TryLock(t.Context(), "a"); err == nil {
+						t.Fatalf("TryLock = %v while the first holder is valid, want an error", got)
+					}
+					advance(time.Second)
+				}
+				advance(5 * time.Second)
+				r.nodes[1].Kill() // its vote is needed again
+				advance(time.Second)
+				r.mustLock(other, "a")
+			})
+		})
+	}
+}
+
+// Without RestartGuard, a node that loses its data can grant a lock that is held. This is what the
+// guard prevents.
+func TestGuard_Disabled(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[2].Kill()
+		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
+		r.nodes[0].Kill()
+		r.nodes[0].StartEmpty()
+		r.nodes[2].Start()
+		advance(time.Second)
+		r.mustLock(r.newManager(redlock.Config{}), "a")
+		require.Equal(t, "Valid", lock.Valid(), true)
+	})
+}
+
+// New or restarted nodes are quarantined until the guard has passed or Admit is called.
+func TestGuard_NewDeployment(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	down := 0
+	hooks := redlock.Hooks{NodeDown: func(redlock.NodeEvent) { down++ }}
+	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+		_ = r.Ping(t.Context())
+		advance(time.Second)
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "quarantined until 2000-01-01")
+		if !strings.Contains(log.String(), "redlock: node is quarantined until ") || down != 3 {
+			t.Errorf("NodeDown was called %d times, want 3 and a warning about the quarantine in:\n%s", down, &log)
+		}
+		require.NoError(t, r.Admit(t.Context()))
+		r.mustUnlock(r.mustLock(r.Manager, "a"))
+
+		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() })
+		begun := time.Now()
+		lock, err := r.Lock(withTimeout(t, time.Hour), "a")
+		for errors.Is(err, redlock.ErrNoQuorum) {
+			lock, err = r.Lock(withTimeout(t, time.Hour), "a")
+		}
+		waited := time.Since(begun)
+		require.NoError(t, err)
+		require.Between(t, "elapsed time", waited, time.Minute, 63*time.Second)
+		r.mustUnlock(lock)
+		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.Start() }) // a planned restart, with the data
+		require.NoError(t, r.Admit(t.Context()))
+		synctest.Wait()
+		r.mustLock(r.Manager, "a")
+	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), redlock.WithHooks(hooks))
+}
+
+// Locks remain available while the nodes are replaced one after the other.
+func TestGuard_RollingRestart(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+		require.NoError(t, r.Admit(t.Context()))
+		for _, node := range r.nodes {
+			node.Kill()
+			node.StartEmpty()
+			for range 63 { // then it votes: the next one is away
+				r.mustUnlock(r.mustLock(r.Manager, "a"))
+				advance(time.Second)
+			}
+		}
+	})
 }
 
 // The quarantine begins with the restart, also while a manager on the application's clients is idle.
@@ -101,23 +216,6 @@ func TestGuard_OtherService(t *testing.T) {
 		})
 }
 
-// Admit does not admit a node that restarts after the call began.
-func TestAdmit_LaterRestart(t *testing.T) {
-	forEachCase(t, 3, guardOf(time.Minute, ""), map[string]func(*fakeredis.Node){
-		"killed": (*fakeredis.Node).Kill, "cut off": func(n *fakeredis.Node) { n.Blackhole(true) },
-	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		fault(r.nodes[0])
-		admitted := make(chan error)
-		go func() { admitted <- r.Admit(t.Context()) }()
-		advance(300 * time.Millisecond)
-		r.nodes[0].Blackhole(false)
-		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
-		<-admitted
-		advance(5 * time.Second)
-		requireNoQuorum(r, r.Manager)
-	})
-}
-
 // Short-lived managers share one quarantine.
 func TestGuard_ShortLivedManagers(t *testing.T) {
 	cfg := guardOf(10*time.Second, "")
@@ -129,48 +227,6 @@ func TestGuard_ShortLivedManagers(t *testing.T) {
 			advance(3 * time.Second)
 		}
 		r.mustLock(r.newManager(cfg), "a")
-	})
-}
-
-// A late grant with a higher fencing token does not change the lock's token.
-func TestFence_LateGrant(t *testing.T) {
-	forEachCase(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
-		func(t *testing.T, r *rig, lost bool) {
-			advanceFences(r.nodes[2], time.Hour)
-			r.connect()
-			r.nodes[2].SetDelay(10*time.Millisecond, 0)
-			r.nodes[2].DropReplies(lost)
-			lock := r.mustLock(r.Manager, "a", redlock.WithFence())
-			require.NoError(t, lock.Detach())
-			advance(time.Second)
-			r.nodes[2].DropReplies(false)
-			if !lost {
-				r.nodes[0].Kill()
-			}
-			other := r.newManager(redlock.Config{})
-			state, err := other.Inspect(t.Context(), "a")
-			require.NoError(t, err)
-			resumed, err := other.Resume(t.Context(), "a", lock.Token())
-			require.NoError(t, err)
-			if state.Fence != lock.Fence() || resumed.Fence() != lock.Fence() {
-				t.Errorf("Inspect reports %d and Resume %d, want %d", state.Fence, resumed.Fence(), lock.Fence())
-			}
-		})
-}
-
-func guardAndTTL(d time.Duration, prefix string) redlock.Config {
-	return redlock.Config{TTL: d, RestartGuard: d, KeyPrefix: prefix}
-}
-
-// Admit ends no other service's quarantine.
-func TestGuard_AdmitOtherPrefix(t *testing.T) {
-	cfg := guardAndTTL(time.Minute, "x:")
-	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
-		require.NoError(t, r.Admit(t.Context()))
-		l := r.mustLock(r.Manager, "a")
-		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
-		require.NoError(t, r.newManager(guardAndTTL(time.Minute, "new:")).Admit(t.Context()))
-		r.requireExclusion(l, r.newManager(cfg))
 	})
 }
 
@@ -196,42 +252,14 @@ func TestGuard_RaiseByRestart(t *testing.T) {
 	})
 }
 
-// Admit does not admit nodes that restart during the call.
-func TestGuard_AdmitStalledMajority(t *testing.T) {
-	bubble(t, 3, guardAndTTL(time.Minute, ""), func(t *testing.T, r *rig) {
+// A node that lost its data rejects a repair on a connection that stayed open.
+func TestGuard_RejectsRepair(t *testing.T) {
+	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		l := r.mustLock(r.Manager, "a")
-		each(r.nodes[:2], func(n *fakeredis.Node) { n.Stall(true) })
-		m := r.newManager(guardAndTTL(time.Minute, ""))
-		go m.Admit(t.Context())
-		advance(800 * time.Millisecond)
-		each(r.nodes[:2], func(n *fakeredis.Node) { n.StartEmpty(); n.Stall(false) })
-		advance(5 * time.Second)
-		r.requireExclusion(l, m)
-	})
-}
-
-// Admit admits a healthy node in another region.
-func TestGuard_AdmitFarNode(t *testing.T) {
-	bubble(t, 3, guardAndTTL(time.Hour, ""), func(t *testing.T, r *rig) {
-		r.nodes[2].SetDelay(70*time.Millisecond, 70*time.Millisecond)
-		require.NoError(t, r.Admit(t.Context()))
-		advance(10 * time.Second)
-		r.mustLock(r.Manager, "a")
-		advance(time.Second)
-		r.requireKeys("a", 3)
-	})
-}
-
-// Admit returns when its context is done, even if a user's client does not.
-func TestAdmit_ClientHangs(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		cfg := guardOf(time.Minute, "")
-		cfg.Nodes = []redlock.Node{redlock.Client(r.newClient(redis.Options{}))}
-		r.nodes[0].Pause()
-		start := time.Now()
-		err := r.newManager(cfg).Admit(withTimeout(t, time.Second))
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[0].FlushAll()
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		advance(time.Millisecond)
+		r.requireKeys("a", 2)
 	})
 }

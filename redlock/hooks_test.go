@@ -17,15 +17,15 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// heard is what hooks were told, one word and a name each.
-type heard struct {
+// A hookRecorder records each call of a hook as its kind and the name of the resource or node.
+type hookRecorder struct {
 	mu     sync.Mutex
 	events []string
 	locks  map[string]redlock.LockEvent // the last one of each kind
 	nodes  map[string]redlock.NodeEvent
 }
 
-func (o *heard) hooks() redlock.Hooks {
+func (o *hookRecorder) hooks() redlock.Hooks {
 	o.locks, o.nodes = make(map[string]redlock.LockEvent), make(map[string]redlock.NodeEvent)
 	lock := func(kind string) func(redlock.LockEvent) {
 		return func(e redlock.LockEvent) {
@@ -50,8 +50,8 @@ func (o *heard) hooks() redlock.Hooks {
 	}
 }
 
-// since returns what was told since the last call, when all have been told.
-func (o *heard) since() []string {
+// drain waits for the queued hooks, and returns the events since its last call.
+func (o *hookRecorder) drain() []string {
 	synctest.Wait()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -60,24 +60,36 @@ func (o *heard) since() []string {
 	return events
 }
 
-func (o *heard) want(t *testing.T, events ...string) {
+func (o *hookRecorder) requireEvents(t *testing.T, events ...string) {
 	t.Helper()
-	if got := o.since(); !slices.Equal(got, events) {
-		t.Errorf("told were %q, want %q", got, events)
+	if got := o.drain(); !slices.Equal(got, events) {
+		t.Fatalf("events = %q, want %q", got, events)
 	}
 }
 
-func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
-	var o heard
+// slowLog is a handler that takes 15 seconds for a line.
+type slowLog struct{ slog.Handler }
+
+func (slowLog) Enabled(context.Context, slog.Level) bool { return true }
+
+func (slowLog) Handle(context.Context, slog.Record) error {
+	sleep(15 * time.Second)
+	return nil
+}
+
+// Each call is reported once, with its context, duration and error. Calls with invalid arguments are
+// not.
+func TestHooks_Calls(t *testing.T) {
+	var o hookRecorder
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setRoundTrip(rtt)
-		o.want(t, "up 10.0.0.1:6379")
+		o.requireEvents(t, "up 10.0.0.1:6379")
 		type key struct{}
 		ctx := context.WithValue(t.Context(), key{}, "of the call")
 		lock, err := r.TryLock(ctx, "a", redlock.WithCarry("mine"))
 		require.NoError(t, err)
-		o.want(t, "acquired a")
+		o.requireEvents(t, "acquired a")
 		e := o.locks["acquired"]
 		require.Equal(t, "Context.Value", e.Context.Value(key{}), "of the call")
 		require.Equal(t, "Carry", e.Carry, "mine")
@@ -85,33 +97,48 @@ func TestHooksAreToldOfEachCallOnceWithItsDurationAndError(t *testing.T) {
 		require.Equal(t, "Held", e.Held, 0)
 		require.NoError(t, e.Err)
 		_, err = r.TryLock(ctx, "a")
-		o.want(t, "refused a")
+		o.requireEvents(t, "refused a")
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.Equal(t, "Err of Refused", o.locks["refused"].Err, err)
 		advance(time.Second)
 		_ = lock.Extend(ctx, 0)
 		_ = lock.ExtendBy(ctx, time.Second)
-		o.want(t, "extended a", "extended a")
+		o.requireEvents(t, "extended a", "extended a")
 		_ = lock.Unlock(ctx)
 		_ = lock.Unlock(ctx)
-		o.want(t, "released a")
+		o.requireEvents(t, "released a")
 		e = o.locks["released"]
 		require.Equal(t, "Duration", e.Duration, rtt)
 		require.Between(t, "Held", e.Held, time.Second, 2*time.Second)
 		require.Equal(t, "Carry", e.Carry, "mine")
 		require.NoError(t, e.Err)
-		_ = r.Do(ctx, "b", func(context.Context, *redlock.Lock) error { o.want(t, "acquired b"); return nil })
-		o.want(t, "released b")
+		_ = r.Do(ctx, "b", func(context.Context, *redlock.Lock) error { o.requireEvents(t, "acquired b"); return nil })
+		o.requireEvents(t, "released b")
 		_, _ = r.TryLock(ctx, "") // arguments that are refused
 		_ = r.Unlock(ctx, nil)
 		_ = r.Close(ctx)
 		_, _ = r.TryLock(ctx, "a")
-		o.want(t)
+		o.requireEvents(t)
 	}, redlock.WithHooks(o.hooks()))
 }
 
-func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
-	var o heard
+// The events of a lock have its fencing token.
+func TestHooks_Fence(t *testing.T) {
+	var fences []uint64
+	record := func(e redlock.LockEvent) { fences = append(fences, e.Fence) }
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithFence())
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		r.mustUnlock(lock)
+		if want := lock.Fence(); want == 0 || !slices.Equal(fences, []uint64{want, want, want}) {
+			t.Errorf("fencing tokens of the events = %d, want %d three times", fences, want)
+		}
+	}, redlock.WithHooks(redlock.Hooks{Acquired: record, Extended: record, Released: record}))
+}
+
+// Renewals, lost locks and nodes that go down or come up are reported.
+func TestHooks_Background(t *testing.T) {
+	var o hookRecorder
 	bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		advance(time.Minute)
@@ -119,10 +146,10 @@ func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
 		require.NoError(t, o.locks["renewed"].Err)
 		r.nodes[0].KillClients() // it is connected again at once
 		advance(time.Second)
-		o.since()
+		o.drain()
 		r.nodes[0].Kill()
 		advance(time.Minute)
-		events := o.since()
+		events := o.drain()
 		err := o.locks["renewed"].Err
 		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `redlock: renew "a": `) {
 			t.Errorf("Err of Renewed = %v, want ErrNoQuorum from renew", err)
@@ -134,14 +161,15 @@ func TestRenewalsAndNodesThatGoAndComeAreReported(t *testing.T) {
 		}
 		r.nodes[0].Start()
 		advance(2 * time.Second)
-		o.want(t, "up 10.0.0.1:6379")
+		o.requireEvents(t, "up 10.0.0.1:6379")
 		require.Between(t, "Duration of the outage", o.nodes["up"].Duration, 58*time.Second, 62*time.Second)
 		require.NoError(t, o.nodes["up"].Err)
 	}, redlock.WithHooks(o.hooks()))
 }
 
-func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
-	var o heard
+// Each acquired lock is reported as released or lost exactly once.
+func TestHooks_OneEndPerLock(t *testing.T) {
+	var o hookRecorder
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		unlocked := r.mustLock(r.Manager, "unlocked")
 		r.mustLock(r.Manager, "expired", redlock.WithTTL(time.Second))
@@ -166,7 +194,7 @@ func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
 		_ = undecided.Unlock(t.Context())
 		_ = r.Close(t.Context())
 		acquired, ended := make(map[string]int), make(map[string]int)
-		for _, event := range o.since() {
+		for _, event := range o.drain() {
 			switch kind, resource, _ := strings.Cut(event, " "); kind {
 			case "acquired":
 				acquired[resource]++
@@ -180,7 +208,8 @@ func TestEachLockThatWasAcquiredEndsOnceAsReleasedOrLost(t *testing.T) {
 	}, redlock.WithHooks(o.hooks()))
 }
 
-func TestAHookMayUseTheManagerAndCloseIt(t *testing.T) {
+// A hook may call the manager, and close it.
+func TestHooks_Reentrant(t *testing.T) {
 	var r *rig
 	var errs []error
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, rig *rig) {
@@ -199,7 +228,8 @@ func TestAHookMayUseTheManagerAndCloseIt(t *testing.T) {
 	}}))
 }
 
-func TestAHookThatBlocksHoldsUpNeitherOtherCallsNorRenewalsNorNodes(t *testing.T) {
+// A hook that blocks delays no other call, renewal or reconnection.
+func TestHooks_Blocking(t *testing.T) {
 	t.Parallel()
 	var release chan struct{} // made in the bubble
 	var renewed, acquired int
@@ -239,17 +269,8 @@ func TestAHookThatBlocksHoldsUpNeitherOtherCallsNorRenewalsNorNodes(t *testing.T
 	}, redlock.WithHooks(hooks))
 }
 
-// slowLog is a handler that takes 15 seconds for a line.
-type slowLog struct{ slog.Handler }
-
-func (slowLog) Enabled(context.Context, slog.Level) bool { return true }
-
-func (slowLog) Handle(context.Context, slog.Record) error {
-	sleep(15 * time.Second)
-	return nil
-}
-
-func TestALogThatBlocksKeepsNoNodeOut(t *testing.T) {
+// A logger that blocks keeps no node from voting.
+func TestHooks_SlowLogger(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, (*fakeredis.Node).Kill)
@@ -261,7 +282,8 @@ func TestALogThatBlocksKeepsNoNodeOut(t *testing.T) {
 	}, redlock.WithLogger(slog.New(slowLog{})))
 }
 
-func TestALockWhoseHookPanicsIsGivenBack(t *testing.T) {
+// If Acquired panics, the lock is released and the panic reaches the caller.
+func TestHooks_Panic(t *testing.T) {
 	broken := redlock.Hooks{Acquired: func(redlock.LockEvent) { panic("in the hook") }}
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		defer func() {

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -34,7 +32,7 @@ func requireListed(
 }
 
 // List describes held locks, leftovers and the waiters of a semaphore in order, and omits the library's keys.
-func TestList(t *testing.T) {
+func TestList_Describes(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		worker := r.newManager(redlock.Config{Owner: "worker"})
 		fenced := r.mustLock(worker, "b", redlock.WithFence())
@@ -164,19 +162,5 @@ func TestList_Deadline(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, "elapsed time", time.Since(start), 200*time.Millisecond)
 		advance(3 * time.Second)
-	})
-}
-
-// ForEachMaster visits the other nodes when one is down, and names that one.
-func TestForEachMaster(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[1].Kill()
-		visited := make(chan string, 3)
-		err := r.ForEachMaster(t.Context(), func(node string, client redis.UniversalClient) error {
-			visited <- node
-			return client.Ping(t.Context()).Err()
-		})
-		require.Equal(t, "failed node", require.ErrorAs[*redlock.NodeError](t, err).Node, nodeAddress(1))
-		require.Equal(t, "visits", len(visited), 2)
 	})
 }

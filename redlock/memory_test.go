@@ -16,9 +16,9 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// onYesNodes makes a manager on nodes that grant everything. Unlike those of a rig they
-// allocate nothing, so that what the process allocates is the library's.
-func onYesNodes(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlock.Manager {
+// newStubManager returns a manager on stub nodes that grant everything. Unlike those of a rig they
+// allocate nothing, so that all allocations are the library's.
+func newStubManager(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlock.Manager {
 	t.Helper()
 	cfg := redlock.Config{TTL: time.Hour, NodeTimeout: 10 * time.Second}
 	var dialing sync.Mutex
@@ -27,7 +27,7 @@ func onYesNodes(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlo
 			dialing.Lock()
 			defer dialing.Unlock()
 			ours, theirs := pair()
-			go sayYes(theirs)
+			go serveStub(theirs)
 			return ours, nil
 		}
 		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), Dialer: dial})
@@ -39,7 +39,7 @@ func onYesNodes(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlo
 	return m
 }
 
-func sayYes(conn net.Conn) {
+func serveStub(conn net.Conn) {
 	defer conn.Close()
 	ok, unknown := []byte("+OK\r\n"), []byte("-ERR unknown command\r\n")
 	replies := map[string][]byte{
@@ -53,11 +53,20 @@ func sayYes(conn net.Conn) {
 	}
 }
 
-func TestALockAndItsReleaseTakeAtMostSixteenAllocations(t *testing.T) {
+func heapInUse() int {
+	runtime.GC()
+	runtime.GC() // pools are emptied in two steps
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
+}
+
+// An acquire and its release on five nodes take at most 16 allocations.
+func TestMemory_Allocations(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // the deadlines of a net.Pipe allocate
 	require.NoError(t, err)
 	defer listener.Close()
-	m := onYesNodes(t, 5, func() (ours, theirs net.Conn) {
+	m := newStubManager(t, 5, func() (ours, theirs net.Conn) {
 		if ours, err = net.Dial("tcp", listener.Addr().String()); err == nil {
 			theirs, err = listener.Accept()
 		}
@@ -80,10 +89,11 @@ func TestALockAndItsReleaseTakeAtMostSixteenAllocations(t *testing.T) {
 	}
 }
 
-func TestARenewedLockTakesAtMost400Bytes(t *testing.T) {
+// A renewed lock occupies at most 400 bytes.
+func TestMemory_RenewedLock(t *testing.T) {
 	const locks = 3000
 	synctest.Test(t, func(t *testing.T) {
-		m := onYesNodes(t, 1, net.Pipe)
+		m := newStubManager(t, 1, net.Pipe)
 		before := heapInUse()
 		for i := range locks {
 			_, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew())
@@ -93,12 +103,4 @@ func TestARenewedLockTakesAtMost400Bytes(t *testing.T) {
 		advance(time.Minute) // each is renewed
 		require.Between(t, "bytes per lock", (heapInUse()-before)/locks, 1, 400)
 	})
-}
-
-func heapInUse() int {
-	runtime.GC()
-	runtime.GC() // pools are emptied in two steps
-	var stats runtime.MemStats
-	runtime.ReadMemStats(&stats)
-	return int(stats.HeapAlloc)
 }

@@ -13,6 +13,29 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
+// onMiniredis runs test with a manager that has the address of a miniredis server, and with one
+// that has a go-redis client. Neither has any other setting.
+func onMiniredis(t *testing.T, test func(*testing.T, *miniredis.Miniredis, *redlock.Manager)) {
+	t.Helper()
+	for _, name := range []string{"address", "client"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := miniredis.RunT(t)
+			nodes, err := redlock.ParseNodes(server.Addr())
+			require.NoError(t, err)
+			if name == "client" {
+				client := redis.NewClient(&redis.Options{Addr: server.Addr()})
+				defer client.Close()
+				nodes[0] = redlock.Client(client)
+			}
+			m, err := redlock.New(redlock.Config{Nodes: nodes})
+			require.NoError(t, err)
+			defer m.Close(t.Context())
+			test(t, server, m)
+		})
+	}
+}
+
 // Users test with miniredis, whose Lua differs from that of a server. The queue works there too.
 func TestMiniredis_Queue(t *testing.T) {
 	server := miniredis.RunT(t)
@@ -46,29 +69,6 @@ func TestMiniredis_FastForward(t *testing.T) {
 		_, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour), redlock.WithWait(time.Second))
 		require.NoError(t, err)
 		server.FastForward(2 * time.Hour)
-	}
-}
-
-// onMiniredis runs test with a manager that has the address of a miniredis server, and with one
-// that has a go-redis client. Neither has any other setting.
-func onMiniredis(t *testing.T, test func(*testing.T, *miniredis.Miniredis, *redlock.Manager)) {
-	t.Helper()
-	for _, name := range []string{"address", "client"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			server := miniredis.RunT(t)
-			nodes, err := redlock.ParseNodes(server.Addr())
-			require.NoError(t, err)
-			if name == "client" {
-				client := redis.NewClient(&redis.Options{Addr: server.Addr()})
-				defer client.Close()
-				nodes[0] = redlock.Client(client)
-			}
-			m, err := redlock.New(redlock.Config{Nodes: nodes})
-			require.NoError(t, err)
-			defer m.Close(t.Context())
-			test(t, server, m)
-		})
 	}
 }
 

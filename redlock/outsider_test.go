@@ -66,6 +66,7 @@ func TestFallback_Recovers(t *testing.T) {
 		r.clearFaults(0)
 		advance(32 * time.Second)
 		state, err := r.Inspect(t.Context(), "a")
+		require.NoError(t, err)
 		require.Equal(t, "state.Waiting", state.Waiting, 1)
 		if n := strings.Count(log.String(), "refuses the queue"); n != 1 {
 			t.Errorf("got %d warnings, want 1:\n%s", n, &log)

@@ -78,6 +78,7 @@ func handOver(r *rig, held *redlock.Lock, next queued, limit time.Duration) *red
 	return requireTurn(r, next, limit)
 }
 
+// requireTurn requires that next acquires the lock within limit, and returns it.
 func requireTurn(r *rig, next queued, limit time.Duration) *redlock.Lock {
 	r.t.Helper()
 	select {
@@ -444,7 +445,7 @@ func TestQueue_LocalWaiter(t *testing.T) {
 }
 
 // TryLock takes a free lock although others wait, unless it is told not to.
-func TestTryLock_Barging(t *testing.T) {
+func TestQueue_Barging(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
@@ -458,7 +459,7 @@ func TestTryLock_Barging(t *testing.T) {
 }
 
 // Inspect lists the live waiters in order, without the holder.
-func TestInspect_Waiters(t *testing.T) {
+func TestQueue_Inspect(t *testing.T) {
 	behindEachHolder(t, func(t *testing.T, r *rig, _ *redlock.Lock, opts []redlock.LockOption) {
 		all := enqueue(r, 4, opts...)
 		all[0].cancel()
@@ -472,7 +473,7 @@ func TestInspect_Waiters(t *testing.T) {
 }
 
 // A queue that is too long for one reply is counted in full.
-func TestInspect_ManyWaiters(t *testing.T) {
+func TestQueue_InspectMany(t *testing.T) {
 	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		cfg := rarePolling
 		cfg.Owner = strings.Repeat("x", 256)

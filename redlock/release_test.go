@@ -1,289 +1,185 @@
 package redlock_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
-	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-func TestUnlockSaysWhatBecameOfTheLock(t *testing.T) {
-	bubble(t, 5, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "one gone")
-		r.nodes[0].FlushAll()
-		r.mustUnlock(lock) // nothing to delete on one node is not "not held"
-		each(r.nodes, (*fakeredis.Node).Pause)
-		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrReleased, redlock.ErrNotHeld)
-		each(r.nodes, (*fakeredis.Node).Resume)
-
-		lock = r.mustLock(r.Manager, "stolen")
-		each(r.nodes[:3], func(node *fakeredis.Node) { node.Set("stolen", "thief", 0) })
-		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
-		synctest.Wait()
-		require.Equal(t, "GET stolen on node 0", r.nodes[0].Get("stolen"), "thief")
-		require.Equal(t, "EXISTS stolen on node 4", r.nodes[4].Exists("stolen"), false)
-
-		lock = r.mustLock(r.Manager, "expired")
-		advance(time.Until(lock.Until()))
-		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrExpired, redlock.ErrNotHeld)
+// executeLate delays the next acquire on a node until now is called, even if its connection has
+// been closed by then. The later commands of that connection are dropped if lose is set.
+func executeLate(node *fakeredis.Node, lose bool) (now func()) {
+	until, first := make(chan struct{}), 0
+	node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+		switch {
+		case first == 0 && (c.Name == "SET" || c.Name == "EVAL"):
+			first, a.Until = c.Conn, until
+		case c.Conn == first:
+			a.Drop = lose
+		}
+		return a
 	})
+	return func() { close(until) }
 }
 
-func TestAnUnlockWithoutAQuorumCanBeAskedAgain(t *testing.T) {
-	forEachCase(t, 3, redlock.Config{TTL: time.Minute}, map[string]func(*fakeredis.Node){
-		"the nodes are silent":     (*fakeredis.Node).Pause,
-		"their answers were lost":  func(node *fakeredis.Node) { node.DropReplies(true) },
-		"they cannot be connected": (*fakeredis.Node).Kill,
-	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		lock := r.mustLock(r.Manager, "a")
-		each(r.nodes[:2], fault)
-		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
-		require.Equal(t, "Valid", lock.Valid(), false)
-		r.clearFaults(0)
-		r.clearFaults(1)
-		advance(5 * time.Second)
-		r.mustUnlock(lock)
-		r.requireKeys("a", 0)
-	})
-}
-
-func TestUnlockWorksWithAContextThatHasEnded(t *testing.T) {
-	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
-		ended := canceledContext(t)
-		require.NoError(t, r.mustLock(r.Manager, "a").Unlock(ended))
-		synctest.Wait()
-		r.requireKeys("a", 0)
-		lock := r.mustLock(r.Manager, "b")
-		each(r.nodes, (*fakeredis.Node).Pause)
-		start := time.Now()
-		require.ErrorIs(t, lock.Unlock(ended), redlock.ErrNoQuorum, context.Canceled)
-		require.Equal(t, "elapsed time", time.Since(start), 250*time.Millisecond)
-	})
-}
-
-func TestUnlockMarksTheLockAsOverBeforeItAsksAndOthersWaitForItsAnswer(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		lock := r.mustLock(r.Manager, "a")
-		ended := make(chan error, 5)
-		for range 5 {
-			go func() { ended <- lock.Unlock(t.Context()) }()
-		}
-		synctest.Wait()
-		requirelock.Ended(t, lock, redlock.ErrReleased)
-		require.Equal(t, "calls that returned before the nodes replied", len(ended), 0)
-		r.requireKeys("a", 3)
-		succeeded := 0
-		for range 5 {
-			if err := <-ended; err == nil {
-				succeeded++
-			} else if !errors.Is(err, redlock.ErrReleased) {
-				t.Errorf("Unlock = %v, want nil or ErrReleased", err)
-			}
-		}
-		require.Equal(t, "successful calls of Unlock", succeeded, 1)
-	})
-}
-
-func TestAfterCloseEveryCallReturnsErrClosedAndNothingIsLeft(t *testing.T) {
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
-		resumed, err := r.Resume(t.Context(), "a", "mine")
-		require.NoError(t, err)
-		lock := r.mustLock(r.Manager, "b")
-		for range 2 {
-			require.NoError(t, r.Close(t.Context()))
-		}
-		r.requireKeys("a", 0)
-		r.requireKeys("b", 0)
-		errs := callsWith(t.Context(), r.Manager)
-		_, errs["IsHeld"] = lock.IsHeld(t.Context())
-		errs["Extend"], errs["Unlock"] = lock.Extend(t.Context(), 0), lock.Unlock(t.Context())
-		for name, err := range errs {
-			if !errors.Is(err, redlock.ErrClosed) {
-				t.Errorf("%s = %v, want ErrClosed", name, err)
-			}
-		}
-		require.Equal(t, "Err", lock.Err(), redlock.ErrReleased)
-		require.Equal(t, "resumed.Err", resumed.Err(), redlock.ErrReleased)
-		if r.clients == nil && len(r.nodes[0].Conns()) != 0 {
-			t.Error("a connection is left")
-		}
-		for _, client := range r.clients {
-			require.NoError(t, client.Ping(t.Context()).Err())
-		}
-	})
-}
-
-func TestCloseEndsTheCallsInProgressAndLeavesNoKeyOfThem(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "held")
-		r.nodes[0].Set("taken", "somebody", 0)
-		r.nodes[1].Set("taken", "somebody", 0)
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
-		calls := map[string]func(ctx context.Context) error{
-			"TryLock": func(ctx context.Context) error { _, err := r.TryLock(ctx, "a"); return err },
-			"Lock":    func(ctx context.Context) error { _, err := r.Lock(ctx, "taken"); return err },
-			"Do": func(ctx context.Context) error {
-				return r.Do(ctx, "b", func(ctx context.Context, _ *redlock.Lock) error { <-ctx.Done(); return nil })
-			},
-			"Extend":  func(ctx context.Context) error { return lock.Extend(ctx, 0) },
-			"Inspect": func(ctx context.Context) error { _, err := r.Inspect(ctx, "a"); return err },
-		}
-		var ended sync.WaitGroup
-		for name, call := range calls {
-			ended.Go(func() {
-				if err := call(context.Background()); !errors.Is(err, redlock.ErrClosed) {
-					t.Errorf("%s = %v, want ErrClosed", name, err)
-				}
-			})
-		}
-		advance(20 * time.Millisecond)
-		require.NoError(t, r.Close(t.Context()))
-		ended.Wait()
-		for _, resource := range []string{"a", "b", "held"} {
-			r.requireKeys(resource, 0)
-		}
-	})
-}
-
-func TestCloseWaitsForKeysWhileItsContextLastsAndNamesTheNodes(t *testing.T) {
-	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		r.nodes[0].Pause()
-		start := time.Now()
-		second := make(chan time.Duration, 1)
-		go func() {
-			sleep(time.Millisecond)
-			if err := r.Close(context.Background()); err != nil {
-				t.Errorf("the second Close = %v, want nil", err)
-			}
-			second <- time.Since(start)
-		}()
-		err := r.Close(withTimeout(t, time.Second))
-		took := time.Since(start)
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.ErrorContains(t, err, "10.0.0.1:6379")
-		require.Between(t, "duration of the first Close", took, time.Second, 1500*time.Millisecond)
-		requireAtLeast(t, "duration of the second Close", <-second, took)
-	})
-}
-
-func TestCloseWithAContextThatHasEndedSendsTheReleases(t *testing.T) {
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
-		asking := make(chan struct{}) // the releases wait behind this
-		go func() { defer close(asking); _, _ = r.IsLocked(context.Background(), "a") }()
-		synctest.Wait()
-		_ = r.Close(canceledContext(t))
-		<-asking
-		advance(time.Second)
-		r.requireKeys("a", 0)
-	})
-}
-
-func TestCloseWaitsForNoCodeOfTheUsersBeyondItsContext(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0)
-		done := make(chan struct{})
-		ping := func(n redlock.Node) *redlock.Manager {
-			n.Host = "10.0.0.1"
-			m := r.newManager(redlock.Config{Nodes: []redlock.Node{n}})
-			_ = m.Ping(t.Context())
-			return m
-		}
-		for name, use := range map[string]func() *redlock.Manager{
-			"Credentials": func() *redlock.Manager {
-				return ping(redlock.Node{Credentials: func(context.Context) (string, string, error) { <-done; return "", "", nil }})
-			},
-			"a Dialer": func() *redlock.Manager {
-				dial := func(context.Context, string, string) (net.Conn, error) { <-done; return nil, io.EOF }
-				return ping(redlock.Node{Dialer: dial})
-			},
-			"a pause": func() *redlock.Manager {
-				m := r.newManager(redlock.Config{})
-				go func() {
-					_, _ = m.Lock(t.Context(), "a", redlock.WithBackoff(func(int) time.Duration { <-done; return 0 }))
-				}()
-				return m
-			},
-			"a hook": func() *redlock.Manager {
-				m := r.newManager(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Lost: func(redlock.LockEvent) { <-done }}))
-				r.mustLock(m, "b", redlock.WithTTL(time.Second))
-				advance(2 * time.Second)
-				return m
-			},
-		} {
-			m := use()
-			synctest.Wait()
-			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			start := time.Now()
-			if err := m.Close(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) > time.Second {
-				t.Errorf("%s: Close = %v after %v, want DeadlineExceeded within 1s", name, err, time.Since(start))
-			}
-			cancel()
-		}
-		close(done)
-		synctest.Wait()
-	})
-}
-
-func TestCloseWithoutADeadlineTakesTwoSecondsAtMostAndNamesTheNodesThatDidNotConfirm(t *testing.T) {
-	for name, fault := range map[string]func(r *rig){
-		"the server has died":          func(r *rig) { r.nodes[0].Kill() },
-		"it hangs":                     func(r *rig) { r.nodes[0].Pause() },
-		"the user's client was closed": func(r *rig) { _ = r.clients[0].Close() },
+// An acquire whose request or reply is lost leaves no key.
+func TestRelease_CutAcquire(t *testing.T) {
+	for name, cut := range map[string]fakeredis.Action{
+		"before it is executed":      {Cut: true},
+		"after it is executed":       {CutReply: true},
+		"in the middle of its reply": {CutReply: true, CutAt: 3},
+		"reply lost":                 {DropReply: true},
+		"request lost":               {Drop: true},
 	} {
-		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithNoExpiry()}} {
-			t.Run(fmt.Sprintf("%s, no expiry %v", name, opts != nil), func(t *testing.T) {
-				onClients(t, 3, func(t *testing.T, r *rig) {
-					if name != "the user's client was closed" {
-						r.Manager = r.newManager(redlock.Config{})
-					}
-					r.mustLock(r.Manager, "a", opts...)
-					fault(r)
-					advance(time.Second)
-					ctx, cancel := context.WithCancel(t.Context()) // without a deadline
-					defer time.AfterFunc(time.Minute, cancel).Stop()
-					start := time.Now()
-					err := r.Close(ctx)
-					require.Between(t, "elapsed time", time.Since(start), 0, 2*time.Second)
-					require.ErrorContains(t, err, nodeAddress(0))
-					require.Equal(t, "the error names a healthy node", strings.Contains(err.Error(), nodeAddress(1)), false)
-				})
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.connect()
+				for _, node := range r.nodes[:2] {
+					once := true
+					node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+						if once && (c.Name == "SET" || c.Name == "EVAL") {
+							once, a = false, cut
+						}
+						return a
+					})
+				}
+				if lock, err := r.TryLock(t.Context(), "a", redlock.WithTTL(time.Minute)); err == nil {
+					r.mustUnlock(lock) // a user's client may have asked again
+				} else if !errors.Is(err, redlock.ErrNoQuorum) {
+					t.Errorf("TryLock = %v, want nil or ErrNoQuorum", err)
+				}
+				advance(2 * cleanupTime)
+				r.requireKeys("a", 0)
 			})
-		}
+		})
 	}
 }
 
-func TestCloseDoesNotWaitForAnExtendThatHasPanicked(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+// An acquire that a node executes after its release leaves no key.
+func TestRelease_LateAcquire(t *testing.T) {
+	for _, deny := range []bool{false, true} {
+		t.Run(fmt.Sprintf("CLIENT KILL denied %v", deny), func(t *testing.T) {
+			bubble(t, 3, redlock.Config{TTL: time.Minute, NodeTimeout: time.Second / 4}, func(t *testing.T, r *rig) {
+				r.connect()
+				var execute []func()
+				for _, node := range r.nodes[:2] {
+					if deny {
+						node.Deny("client|kill")
+					}
+					execute = append(execute, executeLate(node, true))
+				}
+				_, err := r.TryLock(t.Context(), "a")
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				advance(5 * time.Second) // the connections have been given up and remade
+				r.requireKeys("a", 0)
+				execute[0]()
+				execute[1]()
+				advance(20 * time.Second)
+				r.requireKeys("a", 0)
+			})
+		})
+	}
+}
+
+// The delayed release of a failed attempt does not delete the key of the next one.
+func TestRelease_SparesNextAttempt(t *testing.T) {
+	bubble(t, 1, redlock.Config{TTL: time.Minute, NodeTimeout: time.Second / 4}, func(t *testing.T, r *rig) {
+		r.nodes[0].Deny("client|kill")
+		r.connect()
+		execute := executeLate(r.nodes[0], false)
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		advance(5 * time.Second) // its connection has been given up, its release behind it
 		lock := r.mustLock(r.Manager, "a")
-		defer func() {
-			if recover() == nil {
-				t.Error("Extend accepted a nil context, want a panic")
-			}
-			require.NoError(t, r.Close(t.Context()))
-		}()
-		var none context.Context
-		_ = lock.Extend(none, 0)
+		execute()
+		advance(10 * time.Second)
+		require.Equal(t, "GET a", r.nodes[0].Get("a"), lock.Token())
 	})
 }
 
-func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
+// A release never overtakes its acquire.
+func TestRelease_FollowsAcquire(t *testing.T) {
+	for name, late := range map[string]time.Duration{
+		"on the way": 300 * time.Millisecond, "while it connects": 400 * time.Millisecond,
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				if name == "on the way" {
+					r.connect()
+				}
+				each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(late, 0) })
+				ctx := withTimeout(t, 250*time.Millisecond)
+				_, err := r.TryLock(ctx, "a", redlock.WithTTL(time.Minute))
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				advance(2 * cleanupTime)
+				r.requireKeys("a", 0)
+			})
+		})
+	}
+}
+
+// A paused server that later executes its buffered commands keeps no key.
+func TestRelease_PausedServer(t *testing.T) {
+	for _, stopped := range []time.Duration{100 * time.Millisecond, 900 * time.Millisecond, 5 * time.Second, time.Minute} {
+		t.Run(stopped.String(), func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.connect()
+				each(r.nodes[:2], (*fakeredis.Node).Pause)
+				_, err := r.TryLock(t.Context(), "a")
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				advance(stopped)
+				each(r.nodes[:2], (*fakeredis.Node).Resume)
+				advance(cleanupTime)
+				r.requireKeys("a", 0)
+			})
+		})
+	}
+}
+
+// A release that is lost is retried.
+func TestRelease_Retried(t *testing.T) {
+	bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
+		r.connect()
+		first := r.nodes[0].Conns()[0]
+		r.nodes[0].SetDelay(time.Millisecond, 0) // so that the last release arrives after the call has returned
+		r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			a.DropReply = c.Name == "SET"
+			a.Drop = c.Conn == first && strings.HasPrefix(c.Name, "EVAL")
+			return a
+		})
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		r.requireKeys("a", 1)
+		advance(2 * cleanupTime)
+		r.requireKeys("a", 0)
+	})
+}
+
+// A node that returns receives hundreds of pending releases at once.
+func TestRelease_Backlog(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		for i := range 300 {
+			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithTTL(time.Hour))
+		}
+		r.nodes[0].Kill()
+		for _, lock := range r.Held() {
+			_ = lock.Unlock(t.Context())
+		}
+		r.nodes[0].Start()
+		advance(2 * time.Second) // go-redis caches dial errors for a second, and the next probe follows within one
+		require.Equal(t, "remaining keys", len(r.nodes[0].Keys()), 0)
+	})
+}
+
+// A release is not retried once its token is in use again.
+func TestRelease_NotAfterTokenReuse(t *testing.T) {
 	type use = func(r *rig, token string) (*redlock.Lock, error)
 	forEachCase(t, 1, redlock.Config{}, map[string]use{
 		"Resume": func(r *rig, token string) (*redlock.Lock, error) { return r.Resume(r.t.Context(), "a", token) },
@@ -305,5 +201,18 @@ func TestAReleaseIsNotSentAgainBehindTheNextUseOfItsToken(t *testing.T) {
 		require.NoError(t, err)
 		advance(time.Second)
 		r.requireKeys("a", 1)
+	})
+}
+
+// Nothing is released while a lock is live, even on a node whose grant was lost.
+func TestRelease_NotWhileLive(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[2].OnCommand(when("SET", fakeredis.Action{CutReply: true}))
+		lock := r.mustLock(r.Manager, "a")
+		advance(3 * time.Second)
+		r.requireKeys("a", 3)
+		r.mustUnlock(lock)
+		r.requireKeys("a", 0)
 	})
 }

@@ -1,16 +1,66 @@
 package redlock_test
 
 import (
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
+
+// Repair never overwrites the key of another holder.
+func TestRepair_SparesOtherHolder(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[2].FlushAll()
+		r.nodes[2].Set("a", "theirs", time.Minute)
+		require.NoError(t, lock.Extend(t.Context(), time.Minute))
+		synctest.Wait()
+		require.NoError(t, lock.Unlock(t.Context()))
+		synctest.Wait()
+		require.Equal(t, "GET a on node 2", r.nodes[2].Get("a"), "theirs")
+	})
+}
+
+// Waiters do not starve repair.
+func TestRepair_BesideWaiters(t *testing.T) {
+	for _, waiters := range []int{3, 12} {
+		for _, fault := range []string{"kill", "pause"} {
+			for _, renew := range []bool{false, true} {
+				t.Run(fmt.Sprint(waiters, fault, renew), func(t *testing.T) {
+					bubble(t, 3, redlock.Config{AutoRenew: renew}, func(t *testing.T, r *rig) {
+						var ms []*redlock.Manager
+						for range waiters {
+							m := r.newManager(redlock.Config{})
+							require.NoError(t, m.Ping(t.Context()))
+							ms = append(ms, m)
+						}
+						l := r.lockOnBareMajority()
+						r.setRoundTrip(rtt)
+						if fault == "kill" {
+							r.nodes[0].Kill()
+						} else {
+							r.nodes[0].Pause()
+						}
+						for _, m := range ms {
+							go m.Lock(t.Context(), "a")
+						}
+						advance(100 * time.Millisecond)
+						if renew {
+							advance(11 * time.Second)
+							require.NoError(t, l.Err())
+						} else {
+							require.NoError(t, l.Extend(t.Context(), 0))
+						}
+					})
+				})
+			}
+		}
+	}
+}
 
 // Every operation on a lock with a bare majority succeeds after one of its nodes fails.
 func TestRepair_BareMajority(t *testing.T) {
@@ -32,49 +82,6 @@ func TestRepair_BareMajority(t *testing.T) {
 			})
 		}
 	}
-}
-
-var renewedLocks = map[string][]redlock.LockOption{
-	"plain":     {redlock.WithAutoRenew()},
-	"fenced":    {redlock.WithAutoRenew(), redlock.WithFence()},
-	"token":     {redlock.WithAutoRenew(), redlock.WithToken("job")},
-	"no expiry": {redlock.WithNoExpiry()},
-}
-
-// A renewed lock survives a node that fails before the lock has spread.
-func TestRepair_Renewal(t *testing.T) {
-	forEachCase(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		lock := r.lockOnBareMajority(opts...)
-		r.nodes[0].Kill()
-		r.nodes[0].FlushAll()
-		advance(time.Minute)
-		r.requireKeys("a", 4)
-		r.mustUnlock(lock)
-	})
-}
-
-// A renewed lock spreads to all nodes long before its first regular renewal.
-func TestRepair_AfterContention(t *testing.T) {
-	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		r.lockOnBareMajority(opts...)
-		advance(100 * time.Millisecond)
-		r.requireKeys("a", 5)
-	})
-}
-
-// A renewed lock survives a rolling restart between two renewals, which no command of its own notices.
-func TestRepair_RestartsBetweenRenewals(t *testing.T) {
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
-		for _, n := range r.nodes {
-			n.Kill()
-			advance(100 * time.Millisecond)
-			n.StartEmpty()
-			advance(2 * time.Second)
-			r.requireKeys("a", 3)
-		}
-		r.mustUnlock(lock)
-	})
 }
 
 // A manager sends nothing through the application's clients while it has no lock to repair.
@@ -122,75 +129,6 @@ func TestRepair_LostLock(t *testing.T) {
 		advance(5 * time.Second)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 		require.Equal(t, "EXISTS a on node 0", r.nodes[0].Exists("a"), false)
-	})
-}
-
-// Waiters do not starve repair.
-func TestRepair_WaitersStarveRepair(t *testing.T) {
-	for _, waiters := range []int{3, 12} {
-		for _, fault := range []string{"kill", "pause"} {
-			for _, renew := range []bool{false, true} {
-				t.Run(fmt.Sprint(waiters, fault, renew), func(t *testing.T) {
-					bubble(t, 3, redlock.Config{AutoRenew: renew}, func(t *testing.T, r *rig) {
-						var ms []*redlock.Manager
-						for range waiters {
-							m := r.newManager(redlock.Config{})
-							require.NoError(t, m.Ping(t.Context()))
-							ms = append(ms, m)
-						}
-						l := r.lockOnBareMajority()
-						r.setRoundTrip(rtt)
-						if fault == "kill" {
-							r.nodes[0].Kill()
-						} else {
-							r.nodes[0].Pause()
-						}
-						for _, m := range ms {
-							go m.Lock(t.Context(), "a")
-						}
-						advance(100 * time.Millisecond)
-						if renew {
-							advance(11 * time.Second)
-							require.NoError(t, l.Err())
-						} else {
-							require.NoError(t, l.Extend(t.Context(), 0))
-						}
-					})
-				})
-			}
-		}
-	}
-}
-
-// A lock whose key a majority has lost stays lost, in whatever order its manager reaches them again.
-// It takes the flags of TestSimulation.
-func TestSimulation_Revival(t *testing.T) {
-	t.Parallel()
-	forEachSeed(t, func(t *testing.T, seed uint64) {
-		rng := simRand{rand.New(rand.NewPCG(seed, 2))}
-		bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig) {
-			holder := r.newProcess(redlock.Config{})
-			lock := r.mustLock(holder.Manager, "a", renewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]...)
-			advance(rng.upTo(20 * time.Second))
-			wiped := rng.Perm(len(r.nodes))[:len(r.nodes)/2+1]
-			for _, i := range wiped {
-				holder.paths[i].Reject(true)
-				r.nodes[i].StartEmpty()
-			}
-			r.mustUnlock(r.mustLock(r.Manager, "a"))
-			until := lock.Until()
-			for _, i := range wiped {
-				holder.paths[i].Reject(false)
-				advance(rng.upTo(2 * time.Second))
-				if held, _ := lock.IsHeld(t.Context()); held || lock.Until().After(until) {
-					t.Fatalf("seed %d: the lock was confirmed after another process had held it", seed)
-				}
-			}
-			advance(15 * time.Second) // for the keys of a given token to expire too
-			if err := lock.Err(); !errors.Is(err, redlock.ErrNotHeld) {
-				t.Errorf("seed %d: Err = %v, want ErrNotHeld", seed, err)
-			}
-		})
 	})
 }
 

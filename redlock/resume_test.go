@@ -12,7 +12,25 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-func TestALockIsResumedByItsResourceAndToken(t *testing.T) {
+// resumeElsewhere has another manager resume lock, with renewal.
+func resumeElsewhere(r *rig, lock *redlock.Lock) (successor *redlock.Lock) {
+	r.t.Helper()
+	m := r.newManager(redlock.Config{TTL: 2 * time.Second})
+	successor, err := m.Resume(r.t.Context(), "a", lock.Token(), redlock.WithAutoRenew())
+	require.NoError(r.t, err)
+	return successor
+}
+
+// requireStaysHeld requires that holder is valid and on every node after 10s.
+func requireStaysHeld(r *rig, holder *redlock.Lock) {
+	r.t.Helper()
+	advance(10 * time.Second)
+	require.NoError(r.t, holder.Err())
+	r.requireKeys("a", len(r.nodes))
+}
+
+// Resume returns a lock for a resource and token that can be extended and released like any other.
+func TestResume_Lifecycle(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.setKeys(8*time.Second, 8*time.Second, 8*time.Second)
 		lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithCarry("carried"))
@@ -33,7 +51,8 @@ func TestALockIsResumedByItsResourceAndToken(t *testing.T) {
 	})
 }
 
-func TestAResumedLockIsValidForWhatAMajorityKeepsCountedFromTheQuestion(t *testing.T) {
+// A resumed lock is valid for the TTL that a majority has left, counted from before the request.
+func TestResume_Validity(t *testing.T) {
 	for _, row := range []struct {
 		kept []time.Duration // in seconds, see setKeys
 		want time.Duration   // 0: no expiry
@@ -64,7 +83,8 @@ func TestAResumedLockIsValidForWhatAMajorityKeepsCountedFromTheQuestion(t *testi
 	}
 }
 
-func TestALockThatAMajorityDoesNotKeepUnderTheTokenIsNotHeld(t *testing.T) {
+// Resume fails with ErrNotHeld and changes nothing unless a majority has the token.
+func TestResume_NotHeld(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		for name, set := range map[string]func(){
 			"free":          func() {},
@@ -88,7 +108,8 @@ func TestALockThatAMajorityDoesNotKeepUnderTheTokenIsNotHeld(t *testing.T) {
 	})
 }
 
-func TestMissingAnswersThatCouldChangeWhetherALockIsHeldAreNoQuorum(t *testing.T) {
+// Resume fails with ErrNoQuorum only if the missing replies could change the result.
+func TestResume_NoQuorum(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setKeys(time.Minute, -1, time.Minute)
 		r.nodes[2].Kill()
@@ -101,7 +122,9 @@ func TestMissingAnswersThatCouldChangeWhetherALockIsHeldAreNoQuorum(t *testing.T
 	})
 }
 
-func TestATokenThatThisManagerHoldsIsAlreadyHeldWithoutAskingAnybody(t *testing.T) {
+// Resume, TryLock and Lock fail without a request if the manager already holds the lock with that
+// token.
+func TestResume_AlreadyHeld(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
 		"a random token": nil, "a given one": {redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
@@ -124,9 +147,9 @@ func TestATokenThatThisManagerHoldsIsAlreadyHeldWithoutAskingAnybody(t *testing.
 	})
 }
 
-// The way back after a restart: the token is tried, it holds the lock, and the
-// lock is resumed.
-func TestALockThatTheTokenHoldsIsResumedAtOnceAndThenReleasedEverywhere(t *testing.T) {
+// After a restart, a process finds that its token holds the lock, resumes it, and can release it on
+// every node.
+func TestResume_AfterRestart(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"free": func(*fakeredis.Node) {}, "dead": (*fakeredis.Node).Kill, "silent": (*fakeredis.Node).Pause,
 	}, func(t *testing.T, r *rig, third func(*fakeredis.Node)) {
@@ -144,14 +167,14 @@ func TestALockThatTheTokenHoldsIsResumedAtOnceAndThenReleasedEverywhere(t *testi
 	})
 }
 
-func TestALostTryWithAGivenTokenIsReleasedOnlyWhereItWasGranted(t *testing.T) {
-	bubble(t, 5, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-		r.nodes[0].Set("a", "mine", time.Minute) // an earlier use, by another process
-		each(r.nodes[1:4], func(node *fakeredis.Node) { node.Set("a", "thief", time.Minute) })
-		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
-		require.ErrorIs(t, err, redlock.ErrTaken)
-		advance(20 * time.Second)
-		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "mine")
-		require.Equal(t, "EXISTS a on node 4", r.nodes[4].Exists("a"), false)
+// Resume keeps the token intact when only some nodes store a fencing token with it.
+func TestResume_MixedFences(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].Set("a", "job1\x1f42", time.Minute)
+		r.nodes[1].Set("a", "job1", time.Minute)
+		lock, err := r.Resume(t.Context(), "a", "job1")
+		require.NoError(t, err)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		advance(time.Second)
 	})
 }

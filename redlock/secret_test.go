@@ -7,17 +7,20 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// requireHidden wants none of the secrets in any printing of whatever may hold the node:
-// by each verb, by the handlers of slog, as JSON, and as an encoder of YAML gets it.
+// requireHidden requires that no secret appears when a value that contains n is printed with any
+// verb, logged with slog, or encoded as JSON or YAML.
 func requireHidden(t *testing.T, n redlock.Node, secrets ...string) {
 	t.Helper()
 	cfg := redlock.Config{Nodes: []redlock.Node{n}}
@@ -45,7 +48,48 @@ func requireHidden(t *testing.T, n redlock.Node, secrets ...string) {
 	}
 }
 
-func TestNoFormOfANodeOrAConfigShowsASecret(t *testing.T) {
+// requireErrorHidesPassword requires that TryLock fails with an error that has no credentials.
+func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
+	t.Helper()
+	for range 2 { // while it connects, and when it is down
+		_, err := m.TryLock(t.Context(), "a")
+		if text := fmt.Sprint(err); err == nil || strings.Contains(text, "s3cret") || strings.Contains(text, "us3r") {
+			t.Fatalf("TryLock = %v, want an error without the credentials", err)
+		}
+		advance(cleanupTime)
+	}
+}
+
+// No way of printing a lock, a state or an error shows a whole token.
+func TestSecret_Token(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		token := "correct-horse-battery-staple"
+		lock := r.mustLock(r.Manager, "a", redlock.WithToken(token))
+		state, err := r.Inspect(t.Context(), "a")
+		require.NoError(t, err)
+		require.Equal(t, "state.Token", state.Token, token)
+		each(r.nodes, func(node *fakeredis.Node) {
+			node.FailWith("evalsha", "ERR unknown command 'EVALSHA', with args beginning with: '"+token+"'")
+		})
+		failed := lock.Extend(t.Context(), 0)
+		synctest.Wait() // the last node's reply updates the lock, which is copied below without its mutex
+		for _, value := range []any{
+			lock, []*redlock.Lock{lock}, r.Manager, reflect.ValueOf(lock).Elem().Interface(), // by value, which go vet refuses
+			state, &state, []redlock.State{state}, state.Nodes, &state.Nodes[0], struct{ S *redlock.State }{&state}, failed,
+		} {
+			var log strings.Builder
+			slog.New(slog.NewTextHandler(&log, nil)).Info("logged", "value", value)
+			encoded, err := json.Marshal(value)
+			text := fmt.Sprintf("%v %+v %#v %q %s", value, value, value, value, value) + string(encoded) + log.String()
+			if strings.Contains(text, token) || err != nil {
+				t.Errorf("%T prints as %s, %v; want no full token", value, text, err)
+			}
+		}
+	})
+}
+
+// No way of printing a Node or a Config shows its credentials.
+func TestSecret_Credentials(t *testing.T) {
 	ask := func(context.Context) (string, string, error) { return "us3rname", "passw0rd", nil }
 	certificates := []tls.Certificate{{PrivateKey: "k3ymaterial"}}
 	for _, n := range []redlock.Node{
@@ -58,7 +102,8 @@ func TestNoFormOfANodeOrAConfigShowsASecret(t *testing.T) {
 	}
 }
 
-func TestANodeWithAURIWhereAHostBelongsShowsNothingOfIt(t *testing.T) {
+// A Node with a URI in place of an address prints nothing of it.
+func TestSecret_URIAsHost(t *testing.T) {
 	for _, n := range []redlock.Node{
 		{Host: "redis://us3rname:passw0rd@h"}, {Host: "us3rname:passw0rd@h", Port: 1}, {Socket: "/s?password=passw0rd"},
 		{Sentinels: []string{"redis://:passw0rd@h"}, Master: "m"},
@@ -68,7 +113,8 @@ func TestANodeWithAURIWhereAHostBelongsShowsNothingOfIt(t *testing.T) {
 	}
 }
 
-func TestANodePrintsAsItsNameWithEveryVerb(t *testing.T) {
+// A Node prints as its name with every verb.
+func TestSecret_NodeName(t *testing.T) {
 	n := redlock.Node{Host: "h", Password: "pw", DB: 2}
 	want := `h:6379/2 h:6379/2 "h:6379/2"  h:6379/2 <nil>`
 	if got := fmt.Sprintf("%v %+v %q %9s %v", n, &n, n, n, (*redlock.Node)(nil)); got != want {
@@ -76,19 +122,8 @@ func TestANodePrintsAsItsNameWithEveryVerb(t *testing.T) {
 	}
 }
 
-// requireErrorHidesPassword wants a call to fail, and its error to show no credentials.
-func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
-	t.Helper()
-	for range 2 { // while it connects, and when it is down
-		_, err := m.TryLock(t.Context(), "a")
-		if text := fmt.Sprint(err); err == nil || strings.Contains(text, "s3cret") || strings.Contains(text, "us3r") {
-			t.Fatalf("TryLock = %v, want an error without the credentials", err)
-		}
-		advance(cleanupTime)
-	}
-}
-
-func TestAServerThatDoesNotKnowAUTHIsNoReasonToShowThePassword(t *testing.T) {
+// An error reply that repeats the arguments of AUTH does not reveal the password.
+func TestSecret_EchoedByServer(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		for _, command := range []string{"HELLO", "AUTH"} {
 			r.nodes[0].FailWith(command, "ERR unknown command `"+command+"`, with args beginning with: `us3r`, `s3cret`, ")
@@ -100,7 +135,8 @@ func TestAServerThatDoesNotKnowAUTHIsNoReasonToShowThePassword(t *testing.T) {
 	})
 }
 
-func TestAURIInPlaceOfTheAddressOfAClientIsNotRepeatedInErrors(t *testing.T) {
+// A URI in place of a client's address is not repeated in errors.
+func TestSecret_URIAsClientAddress(t *testing.T) {
 	// The errors of package net repeat the address.
 	fails := func(_ context.Context, network, address string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: &net.DNSError{Err: "no such host", Name: address}}

@@ -13,7 +13,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// fakeSentinel is a Sentinel that says what the test wants.
+// A fakeSentinel reports the master and the epoch that the test sets.
 type fakeSentinel struct {
 	*fakeredis.Node
 
@@ -23,13 +23,13 @@ type fakeSentinel struct {
 	secret bool // it does not tell the epoch; guarded by mu
 }
 
-func (f *fakeSentinel) name(master, epoch int) {
+func (f *fakeSentinel) setMaster(master, epoch int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.master, f.epoch = master, epoch
 }
 
-func (f *fakeSentinel) answer(c fakeredis.Command) (a fakeredis.Action) {
+func (f *fakeSentinel) reply(c fakeredis.Command) (a fakeredis.Action) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	host, port, _ := strings.Cut(nodeAddress(f.master), ":")
@@ -54,8 +54,8 @@ func array(words ...string) string {
 	return reply
 }
 
-// behindSentinels runs f with a manager on one master, that three Sentinels name:
-// the first of two nodes.
+// behindSentinels runs f with a manager on one master behind three Sentinels. They start by
+// reporting the first of two nodes.
 func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *rig, fakes []*fakeSentinel)) {
 	t.Helper()
 	bubble(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -64,7 +64,7 @@ func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *ri
 			address := fmt.Sprintf("10.0.1.%d:26379", i+1)
 			fakes[i] = &fakeSentinel{Node: r.net.Start(t, address)}
 			fakes[i].SetMode("sentinel")
-			fakes[i].OnCommand(fakes[i].answer)
+			fakes[i].OnCommand(fakes[i].reply)
 			node.Sentinels = append(node.Sentinels, address)
 		}
 		node.Master = "leader"
@@ -73,7 +73,7 @@ func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *ri
 	})
 }
 
-// requireMaster wants a lock to be taken on this node and no other.
+// requireMaster requires that a lock is stored on this node and not on the other.
 func requireMaster(r *rig, node int) {
 	r.t.Helper()
 	r.mustUnlock(r.mustLock(r.Manager, "before"))
@@ -84,13 +84,14 @@ func requireMaster(r *rig, node int) {
 	r.mustUnlock(lock)
 }
 
-func TestALockFollowsItsMasterThroughAFailover(t *testing.T) {
+// Locks follow the master through failovers, with or without a notification.
+func TestSentinel_Failover(t *testing.T) {
 	for _, announced := range []bool{true, false} {
 		t.Run(fmt.Sprint("announced ", announced), func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
 				for epoch, master := range []int{0, 1, 0} { // and back
 					for _, f := range fakes {
-						f.name(master, epoch)
+						f.setMaster(master, epoch)
 					}
 					if announced {
 						fakes[1].Do("PUBLISH", "+switch-master", "leader 1 2 3 4")
@@ -105,7 +106,8 @@ func TestALockFollowsItsMasterThroughAFailover(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatSentinelNamesVotesOnlyOnceItIsPromoted(t *testing.T) {
+// A replica that the Sentinels report as master votes only once it is promoted.
+func TestSentinel_NotYetPromoted(t *testing.T) {
 	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, _ []*fakeSentinel) {
 		r.nodes[0].SetRole("slave") // and writable
 		_, err := r.TryLock(t.Context(), "a")
@@ -117,7 +119,8 @@ func TestAReplicaThatSentinelNamesVotesOnlyOnceItIsPromoted(t *testing.T) {
 	})
 }
 
-func TestAMasterThatRefusesWritesAsAReplicaIsLeftAtOnce(t *testing.T) {
+// A master that refuses writes as a replica is left at once.
+func TestSentinel_DemotedMaster(t *testing.T) {
 	for _, answer := range []string{
 		"READONLY You can't write against a read only replica.",
 		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
@@ -128,7 +131,7 @@ func TestAMasterThatRefusesWritesAsAReplicaIsLeftAtOnce(t *testing.T) {
 				synctest.Wait() // the Sentinels have been asked, and will be after a second
 				r.nodes[0].FailWith("SET", answer)
 				for _, f := range fakes {
-					f.name(1, 1)
+					f.setMaster(1, 1)
 				}
 				synctest.Wait()
 				requireMaster(r, 1) // no time has passed
@@ -137,7 +140,8 @@ func TestAMasterThatRefusesWritesAsAReplicaIsLeftAtOnce(t *testing.T) {
 	}
 }
 
-func TestTheNewestConfigurationIsBelievedAndWithoutEpochsTheOneThatMostSentinelsName(t *testing.T) {
+// The highest configuration epoch determines the master. Without epochs, most Sentinels do.
+func TestSentinel_Disagreement(t *testing.T) {
 	for name, row := range map[string]struct {
 		masters, epochs [3]int
 		secret          bool
@@ -151,7 +155,7 @@ func TestTheNewestConfigurationIsBelievedAndWithoutEpochsTheOneThatMostSentinels
 		t.Run(name, func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
 				for i, f := range fakes {
-					f.name(row.masters[i], row.epochs[i])
+					f.setMaster(row.masters[i], row.epochs[i])
 					f.secret = row.secret
 				}
 				if row.dead >= 0 {
@@ -165,17 +169,18 @@ func TestTheNewestConfigurationIsBelievedAndWithoutEpochsTheOneThatMostSentinels
 	}
 }
 
-func TestASentinelThatIsLeftAloneWithAnOlderMasterIsNeverBelieved(t *testing.T) {
+// A remaining Sentinel with an older epoch is never believed.
+func TestSentinel_StaleSurvivor(t *testing.T) {
 	t.Parallel()
 	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
 		for _, f := range fakes {
-			f.name(0, 5)
+			f.setMaster(0, 5)
 		}
 		requireMaster(r, 0)
 		advance(2 * time.Second)
 		fakes[0].Kill()
 		fakes[1].Kill()
-		fakes[2].name(1, 4)
+		fakes[2].setMaster(1, 4)
 		advance(10 * time.Minute)
 		requireMaster(r, 0)
 		r.nodes[0].KillClients()
@@ -186,7 +191,8 @@ func TestASentinelThatIsLeftAloneWithAnOlderMasterIsNeverBelieved(t *testing.T) 
 	})
 }
 
-func TestSentinelsThatAreDownEndNothingAndAreHeardAgainWithinASecond(t *testing.T) {
+// Locks work while all Sentinels are down, and a failover is noticed soon after they return.
+func TestSentinel_Outage(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string][2]func(*fakeSentinel){
 		"killed":  {func(f *fakeSentinel) { f.Kill() }, func(f *fakeSentinel) { f.Start() }},
@@ -202,7 +208,7 @@ func TestSentinelsThatAreDownEndNothingAndAreHeardAgainWithinASecond(t *testing.
 				advance(time.Minute)
 				requireMaster(r, 0)
 				for _, f := range fakes {
-					f.name(1, 1)
+					f.setMaster(1, 1)
 					fault[1](f)
 				}
 				advance(2 * time.Second)
@@ -212,7 +218,8 @@ func TestSentinelsThatAreDownEndNothingAndAreHeardAgainWithinASecond(t *testing.
 	}
 }
 
-func TestSentinelsHaveAUserAndAPasswordOfTheirOwn(t *testing.T) {
+// Sentinels have their own user name and password.
+func TestSentinel_Credentials(t *testing.T) {
 	node := redlock.Node{SentinelUsername: "me", SentinelPassword: "sesame", Username: "another", Password: "the master's"}
 	behindSentinels(t, node, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
 		r.nodes[0].SetUser("another", "the master's")
@@ -221,16 +228,5 @@ func TestSentinelsHaveAUserAndAPasswordOfTheirOwn(t *testing.T) {
 			f.SetUser("me", "sesame")
 		}
 		r.connect()
-	})
-}
-
-func TestSilentSentinelsHoldUpNoCloseWhoseContextHasEnded(t *testing.T) {
-	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
-		requireMaster(r, 0)
-		for _, f := range fakes {
-			f.Pause()
-		}
-		advance(1050 * time.Millisecond) // they are being asked
-		require.NoError(t, r.Close(canceledContext(t)))
 	})
 }

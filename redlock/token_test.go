@@ -4,17 +4,31 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
+
+// requireNextUserSafe has another manager acquire with jobToken, and requires that it still excludes
+// others after the wait.
+func requireNextUserSafe(r *rig, wait time.Duration) {
+	r.t.Helper()
+	next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
+	sleep(wait)
+	requirelock.Taken(r.t, r.newManager(redlock.Config{}), "a")
+	require.NoError(r.t, next.Err())
+	sleep(30 * time.Second)
+}
 
 // newPartitionedManager returns a manager that cannot dial one node while cut is set.
 func newPartitionedManager(r *rig, node int, cut *atomic.Bool) *redlock.Manager {
@@ -29,6 +43,200 @@ func newPartitionedManager(r *rig, node int, cut *atomic.Bool) *redlock.Manager 
 		return r.net.DialContext(ctx, network, address)
 	}
 	return r.newManager(cfg)
+}
+
+// failUnlock calls Unlock while all nodes are down.
+func failUnlock(r *rig, l *redlock.Lock) {
+	each(r.nodes, (*fakeredis.Node).Kill)
+	require.ErrorIs(r.t, l.Unlock(r.t.Context()), redlock.ErrNoQuorum)
+	each(r.nodes, (*fakeredis.Node).Start)
+}
+
+// A caller-chosen token can be used again at once, whatever its first use has left in doubt.
+func TestWithToken_ImmediateReuse(t *testing.T) {
+	t.Parallel()
+	loading := func(node *fakeredis.Node) { node.FailWith("del", "LOADING Redis is loading the dataset in memory") }
+	for name, fault := range map[string][2]func(*fakeredis.Node){ // before the acquire, and before the release
+		"nothing":                       {func(*fakeredis.Node) {}, func(*fakeredis.Node) {}},
+		"an acquire without an answer":  {(*fakeredis.Node).Pause, func(*fakeredis.Node) {}},
+		"a release without an answer":   {func(*fakeredis.Node) {}, (*fakeredis.Node).Pause},
+		"a release that was not sent":   {func(*fakeredis.Node) {}, (*fakeredis.Node).Kill},
+		"a release that was not obeyed": {func(*fakeredis.Node) {}, loading},
+	} {
+		for _, away := range []time.Duration{0, 5 * time.Second} { // its connection lives, or not
+			t.Run(fmt.Sprintf("%s, for %v", name, away), func(t *testing.T) {
+				onBothTransports(t, 3, func(t *testing.T, r *rig) {
+					r.connect()
+					fault[0](r.nodes[2])
+					first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
+					fault[1](r.nodes[2])
+					r.mustUnlock(first)
+					second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithAutoRenew())
+					advance(away)
+					r.nodes[2].FailWith("del", "")
+					r.clearFaults(2)
+					requireStaysHeld(r, second)
+					r.mustUnlock(second)
+					r.requireKeys("a", 0)
+				})
+			})
+		}
+	}
+}
+
+// A paused server that later executes the commands of a closed connection keeps no key, and deletes no
+// later lock.
+func TestWithToken_BufferedRelease(t *testing.T) {
+	for _, deny := range []bool{false, true} {
+		t.Run(fmt.Sprintf("CLIENT KILL denied %v", deny), func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				if deny {
+					each(r.nodes, func(node *fakeredis.Node) { node.Deny("client|kill") })
+				}
+				first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
+				each(r.nodes[:2], (*fakeredis.Node).Pause)
+				require.ErrorIs(t, first.Unlock(t.Context()), redlock.ErrNoQuorum)
+				_, err := r.TryLock(t.Context(), "b", redlock.WithTTL(time.Minute))
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				advance(5 * time.Second) // the connections have been given up
+				each(r.nodes[:2], (*fakeredis.Node).Resume)
+				advance(time.Second)
+				second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithAutoRenew())
+				requireStaysHeld(r, second)
+				r.requireKeys("b", 0)
+			})
+		})
+	}
+}
+
+// A canceled call with a caller-chosen token leaves no key, and can be retried.
+func TestWithToken_Canceled(t *testing.T) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		r.connect()
+		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(20*time.Millisecond, 20*time.Millisecond) })
+		_, err := r.TryLock(withTimeout(t, 10*time.Millisecond), "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
+		_, err = r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.NoError(t, err)
+	})
+}
+
+// Lock with a caller-chosen token waits for a slow first connection.
+func TestWithToken_SlowConnection(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(50*time.Millisecond, 50*time.Millisecond) })
+		lock, err := r.Lock(withTimeout(t, 5*time.Second), "a", redlock.WithToken("mine"))
+		require.NoError(t, err)
+		r.mustUnlock(lock)
+	})
+}
+
+// A failed attempt does not cancel the pending release of an earlier use of its token.
+func TestWithToken_FailedAttempt(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		refuse := func(line string) {
+			r.nodes[2].FailWith("set", line)
+			r.nodes[2].FailWith("del", line)
+		}
+		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Hour))
+		refuse("LOADING Redis is loading the dataset in memory")
+		r.mustUnlock(first)
+		r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Minute))
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		advance(10 * time.Second)
+		refuse("")
+		advance(10 * time.Second)
+		r.requireKeys("a", 2)
+	})
+}
+
+// A refused attempt with a caller-chosen token is released only on the nodes that granted it.
+func TestWithToken_RollBack(t *testing.T) {
+	bubble(t, 5, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
+		r.nodes[0].Set("a", "mine", time.Minute) // an earlier use, by another process
+		each(r.nodes[1:4], func(node *fakeredis.Node) { node.Set("a", "thief", time.Minute) })
+		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		advance(20 * time.Second)
+		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "mine")
+		require.Equal(t, "EXISTS a on node 4", r.nodes[4].Exists("a"), false)
+	})
+}
+
+// A release that waits for a pooled connection beyond the TTL is dropped.
+func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		c := useClient(r, redis.Options{PoolSize: 1, PipelinePoolSize: -1})
+		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
+		sleep(4 * time.Second)
+		conn := c.Conn()
+		conn.Ping(t.Context())
+		time.AfterFunc(1500*time.Millisecond, func() { conn.Close() })
+		go func() { t.Log(l.Unlock(t.Context())) }()
+		sleep(1100 * time.Millisecond)
+		requireNextUserSafe(r, time.Second)
+	})
+}
+
+// A release that waits for credentials beyond the TTL is dropped.
+func TestWithToken_ReleaseWaitsForLogin(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		var slow atomic.Bool
+		useClient(r, redis.Options{ConnMaxIdleTime: time.Second, CredentialsProvider: func() (string, string) {
+			if slow.Swap(false) {
+				sleep(1500 * time.Millisecond)
+			}
+			return "", ""
+		}})
+		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
+		sleep(4 * time.Second)
+		slow.Store(true)
+		go func() { t.Log(l.Unlock(t.Context())) }()
+		sleep(1100 * time.Millisecond)
+		requireNextUserSafe(r, time.Second)
+	})
+}
+
+// A release that waits behind other calls beyond the TTL is dropped.
+func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		var ls []*redlock.Lock
+		for i := range 2048 {
+			ls = append(ls, r.mustLock(r.Manager, fmt.Sprint(i)))
+		}
+		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(time.Second))
+		sleep(900 * time.Millisecond)
+		for _, n := range r.nodes {
+			n.SetBuffer(16 << 20)
+			n.SetDelay(0, 300*time.Millisecond)
+		} // only replies are slow
+		for _, x := range ls {
+			go x.Unlock(t.Context())
+		}
+		synctest.Wait()
+		go func() { t.Log(l.Unlock(t.Context())) }()
+		synctest.Wait()
+		r.setRoundTrip(0)
+		sleep(150 * time.Millisecond)
+		requireNextUserSafe(r, time.Second)
+	})
+}
+
+// With a caller-chosen token, Do outlasts a stall that breaks the connection, at either end.
+func TestWithToken_LongStall(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		stall := func(context.Context, *redlock.Lock) error {
+			r.nodes[0].Pause()
+			time.AfterFunc(3*time.Second, r.nodes[0].Resume)
+			return nil
+		}
+		r.connect()
+		require.NoError(t, stall(t.Context(), nil))
+		require.NoError(t, r.Do(t.Context(), "a", stall, jobToken, redlock.WithWait(30*time.Second)))
+	})
 }
 
 // A manager that reconnects does not delete the key of the next user of its token.
@@ -81,53 +289,6 @@ func TestWithToken_AfterFailedUnlock(t *testing.T) {
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("job")))
 		r.requireKeys("a", 0)
 	})
-}
-
-// Nothing is released while a lock is live, even on a node whose grant was lost.
-func TestRelease_NotWhileLive(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[2].OnCommand(when("SET", fakeredis.Action{CutReply: true}))
-		lock := r.mustLock(r.Manager, "a")
-		advance(3 * time.Second)
-		r.requireKeys("a", 3)
-		r.mustUnlock(lock)
-		r.requireKeys("a", 0)
-	})
-}
-
-// Close names the nodes on which a caller-chosen token may have left a key.
-func TestClose_AbandonedKeys(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		each(r.nodes[:2], (*fakeredis.Node).Pause)
-		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
-		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		advance(5 * time.Second)
-		each(r.nodes[:2], (*fakeredis.Node).Resume)
-		advance(5 * time.Second)
-		r.requireKeys("a", 2)
-		if err := r.Close(t.Context()); !strings.HasSuffix(fmt.Sprint(err), nodeAddress(0)+", "+nodeAddress(1)) {
-			t.Errorf("got %v, want the two nodes", err)
-		}
-	})
-}
-
-// Any string is a lock, whatever its length.
-func TestLock_LongForeignValue(t *testing.T) {
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		each(r.nodes, func(n *fakeredis.Node) { n.Set("a", strings.Repeat("x", 100_000), 5*time.Second) })
-		_, err := r.TryLock(t.Context(), "a")
-		require.ErrorIs(t, err, redlock.ErrTaken)
-		_, err := r.Lock(t.Context(), "a")
-		require.NoError(t, err)
-	})
-}
-
-func failUnlock(r *rig, l *redlock.Lock) {
-	each(r.nodes, (*fakeredis.Node).Kill)
-	require.ErrorIs(r.t, l.Unlock(r.t.Context()), redlock.ErrNoQuorum)
-	each(r.nodes, (*fakeredis.Node).Start)
 }
 
 // A failed Unlock gives no right to the next user's key.
@@ -210,47 +371,6 @@ func TestWithToken_LeftoverLosesLock(t *testing.T) {
 		r.nodes[1].Kill()
 		advance(20 * time.Second)
 		require.NoError(t, l.Err())
-	})
-}
-
-// A late grant does not change the fence while a node is down.
-func TestWithToken_FenceNodeDown(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		advanceFences(r.nodes[2], time.Hour)
-		r.connect()
-		r.nodes[2].SetDelay(0, 300*time.Millisecond)
-		l := r.mustLock(r.Manager, "a", redlock.WithFence(), jobToken)
-		advance(time.Second)
-		r.clearFaults(2)
-		r.nodes[0].Kill()
-		s, err := r.Inspect(t.Context(), "a")
-		if err != nil || s.Fence != l.Fence() {
-			t.Errorf("got %d, %v, want %d", s.Fence, err, l.Fence())
-		}
-		require.NoError(t, l.Detach())
-	})
-}
-
-// Resume keeps the token intact when only some nodes store a fencing token with it.
-func TestResume_MixedFences(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Set("a", "job1\x1f42", time.Minute)
-		r.nodes[1].Set("a", "job1", time.Minute)
-		lock, err := r.Resume(t.Context(), "a", "job1")
-		require.NoError(t, err)
-		require.NoError(t, lock.Extend(t.Context(), 0))
-		advance(time.Second)
-	})
-}
-
-// Close reports a node on which an earlier acquire with the same token may still execute.
-func TestClose_DelayedAcquire(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Deny("client|kill")
-		r.connect()
-		r.dropConnections()
-		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
-		require.ErrorContains(t, r.Close(t.Context()), "unconfirmed", nodeAddress(0))
 	})
 }
 

@@ -24,7 +24,8 @@ var rarePolling = redlock.Config{RetryDelayMin: time.Minute, RetryDelayMax: time
 // settleWaiters lets a new waiter make an attempt, subscribe and make another.
 func settleWaiters() { advance(50 * rtt) }
 
-func TestAWaiterOfAnotherProcessTakesAReleasedLockWithinTwoRoundTrips(t *testing.T) {
+// A waiter in another process acquires a released lock within two round trips.
+func TestWait_Notified(t *testing.T) {
 	forEachCase(t, 5, rarePolling, map[string]func(*fakeredis.Node){
 		"all nodes answer": func(*fakeredis.Node) {}, "a dead minority": (*fakeredis.Node).Kill,
 		"a silent minority": (*fakeredis.Node).Pause,
@@ -41,7 +42,8 @@ func TestAWaiterOfAnotherProcessTakesAReleasedLockWithinTwoRoundTrips(t *testing
 	})
 }
 
-func TestAWaiterWithoutMessagesTakesTheLockWithinTheFallbackDelay(t *testing.T) {
+// Without notifications, a waiter acquires a released lock at its next poll.
+func TestWait_NoNotifications(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"every message is lost": func(node *fakeredis.Node) { node.SetMute(true) },
 		"no right to subscribe": func(node *fakeredis.Node) { node.Deny("subscribe") },
@@ -58,7 +60,8 @@ func TestAWaiterWithoutMessagesTakesTheLockWithinTheFallbackDelay(t *testing.T) 
 	})
 }
 
-func TestAWaiterTakesALockWhoseHolderIsGoneWhenItsTTLEnds(t *testing.T) {
+// A waiter acquires the lock of a crashed holder when its TTL ends.
+func TestWait_HolderCrashed(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		each(r.nodes, func(node *fakeredis.Node) { node.Set("a", "somebody who is gone", 5*time.Second) })
@@ -68,7 +71,8 @@ func TestAWaiterTakesALockWhoseHolderIsGoneWhenItsTTLEnds(t *testing.T) {
 	})
 }
 
-func TestAThousandWaitersCostTheNodesWhatOneCosts(t *testing.T) {
+// A thousand waiters of one manager cost the nodes what one does.
+func TestWait_ManyCallers(t *testing.T) {
 	t.Parallel()
 	ask := func(waiters int) (load int) {
 		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
@@ -93,7 +97,8 @@ func TestAThousandWaitersCostTheNodesWhatOneCosts(t *testing.T) {
 	require.Between(t, "commands for 1000 waiters", many, 1, one+5)
 }
 
-func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
+// The callers of one manager are served in FIFO order, one round trip apart.
+func TestWait_LocalOrder(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
@@ -120,7 +125,8 @@ func TestCallersOfOneManagerAreServedInTheirOrder(t *testing.T) {
 	})
 }
 
-func TestALineGoesOnWithoutMessagesWhileOtherProcessesListen(t *testing.T) {
+// Callers that may not subscribe take turns promptly although other processes are subscribed.
+func TestWait_SubscribeDenied(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		for i, node := range r.nodes {
 			other := r.newClient(redis.Options{Addr: nodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
@@ -147,14 +153,15 @@ func TestALineGoesOnWithoutMessagesWhileOtherProcessesListen(t *testing.T) {
 	})
 }
 
-func TestALongLineLetsOtherProcessesIn(t *testing.T) {
+// Many callers of one process do not starve another process.
+func TestWait_NoStarvation(t *testing.T) {
 	t.Parallel()
 	t.Run("of callers alike", func(t *testing.T) { longLine(t, 8) })
 	t.Run("with one that has its own pauses", func(t *testing.T) { longLine(t, 30, redlock.WithAttempts(1e6)) })
 }
 
-// longLine has 20 callers of one process contend with one of another, which must have at
-// least that part of the turns. One of the 20 has the options.
+// longLine has 20 callers of one process contend with one caller of another, which must get at least
+// 1/part of the turns. One of the 20 uses the options.
 func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 	t.Helper()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -184,8 +191,8 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 	})
 }
 
-// holdWithWaiters has a caller hold a lock that one more caller of its process waits for, until
-// giveUp, and another process, of which the first one knows.
+// holdWithWaiters returns a lock with two waiters: a caller of the same manager, until giveUp is
+// called, and another process, whose lock arrives on other.
 func holdWithWaiters(r *rig) (lock *redlock.Lock, giveUp func(), other <-chan *redlock.Lock) {
 	r.setRoundTrip(rtt)
 	first := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
@@ -201,7 +208,8 @@ func holdWithWaiters(r *rig) (lock *redlock.Lock, giveUp func(), other <-chan *r
 	return lock, giveUp, other
 }
 
-func TestACallerThatGivesUpAtItsTurnLeavesItToTheOtherProcesses(t *testing.T) {
+// A caller that gives up at its turn leaves the lock to another process.
+func TestWait_CanceledAtTurn(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, giveUp, other := holdWithWaiters(r)
@@ -214,7 +222,8 @@ func TestACallerThatGivesUpAtItsTurnLeavesItToTheOtherProcesses(t *testing.T) {
 	})
 }
 
-func TestTwentyManagersAtOnceFindAWinnerWithinAFewRoundTrips(t *testing.T) {
+// Twenty managers that start at the same moment find a winner within a few round trips.
+func TestWait_SimultaneousManagers(t *testing.T) {
 	t.Parallel()
 	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
 		for range 19 {
@@ -252,9 +261,9 @@ func TestTwentyManagersAtOnceFindAWinnerWithinAFewRoundTrips(t *testing.T) {
 	})
 }
 
-// The holder unlocks at every message between the waiter's first question and
-// its sleep.
-func TestNoReleaseIsMissedBetweenAQuestionAndTheSubscription(t *testing.T) {
+// No release is missed between an attempt and the subscription. The holder unlocks at each of the
+// waiter's messages in turn.
+func TestWait_NoMissedRelease(t *testing.T) {
 	t.Parallel()
 	asleep := false
 	for k := 1; !asleep; k++ {
@@ -289,7 +298,8 @@ func TestNoReleaseIsMissedBetweenAQuestionAndTheSubscription(t *testing.T) {
 	}
 }
 
-func TestAllWaitersShareOneConnectionThatStaysForHalfAMinute(t *testing.T) {
+// The waiters of a manager share one Pub/Sub connection, which stays for 30s after the last one.
+func TestWait_SharedSubscription(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		waitBehindKey(r, r.Manager, time.Second) // the connection of the first wait does not stay
 		advance(time.Second)
@@ -313,44 +323,8 @@ func TestAllWaitersShareOneConnectionThatStaysForHalfAMinute(t *testing.T) {
 	})
 }
 
-func TestOfManagersThatTryAtTheSameMomentExactlyOneHasTheLock(t *testing.T) {
-	for _, nodes := range []int{3, 5} {
-		for _, managers := range []int{2, 3, 5} {
-			t.Run(fmt.Sprintf("%d managers on %d nodes", managers, nodes), func(t *testing.T) {
-				t.Parallel()
-				bubble(t, nodes, redlock.Config{}, func(t *testing.T, r *rig) {
-					for range managers - 1 {
-						r.newManager(redlock.Config{})
-					}
-					for _, m := range r.managers {
-						require.NoError(t, m.Ping(t.Context()))
-					}
-					each(r.nodes, func(node *fakeredis.Node) { node.SetJitter(rtt) })
-					for round := range 50 * *rounds {
-						won := make(chan *redlock.Lock, managers)
-						var calls sync.WaitGroup
-						for _, m := range r.managers {
-							calls.Go(func() {
-								lock, err := m.TryLock(t.Context(), "a")
-								if err == nil {
-									won <- lock
-								} else if !errors.Is(err, redlock.ErrTaken) {
-									t.Errorf("TryLock = %v, want a lock or ErrTaken", err)
-								}
-							})
-						}
-						calls.Wait()
-						require.Equal(t, fmt.Sprint("holders in round ", round), len(won), 1)
-						require.NoError(t, (<-won).Unlock(t.Context()))
-						advance(10 * rtt)
-					}
-				})
-			})
-		}
-	}
-}
-
-func TestACallerThatGivesUpTakesNoReleaseFromTheOneWhoAsks(t *testing.T) {
+// A caller that gives up does not consume the notification of the caller ahead of it.
+func TestWait_CanceledBehind(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		lock := r.mustLock(r.newManager(rarePolling), "a")
@@ -379,7 +353,8 @@ func TestACallerThatGivesUpTakesNoReleaseFromTheOneWhoAsks(t *testing.T) {
 	})
 }
 
-func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *testing.T) {
+// The next caller acquires an expired lock at once, however often it was handed on before.
+func TestWait_LocalHolderExpires(t *testing.T) {
 	for last := range 8 {
 		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 			for i := range r.nodes { // another process waits
@@ -413,7 +388,8 @@ func TestTheNextCallerHasALockThatExpiredAtOnceHoweverOftenItWasPassedOn(t *test
 	}
 }
 
-func TestALockThatNobodyHereWillTakeIsGivenToAnotherProcess(t *testing.T) {
+// A lock that no local caller will acquire goes to another process.
+func TestWait_NoLocalSuccessor(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithAttempts(1)) }()
@@ -428,21 +404,6 @@ func TestALockThatNobodyHereWillTakeIsGivenToAnotherProcess(t *testing.T) {
 		}()
 		r.mustUnlock(<-other)
 		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
-	})
-}
-
-func TestASplitIsResolvedWhereTheFirstNodeHasNotAnsweredAnEarlierTry(t *testing.T) {
-	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.setRoundTrip(rtt)
-		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Delay: 900 * time.Millisecond}))
-		each(r.nodes[1:], func(node *fakeredis.Node) { node.Set("a", "another's", time.Minute) })
-		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
-		require.ErrorIs(t, err, redlock.ErrTaken)
-		each(r.nodes[1:3], func(node *fakeredis.Node) { node.Do("DEL", "a") })
-		each(r.nodes[3:], func(node *fakeredis.Node) { node.Set("a", "a contender's", 2*rtt) })
-		_, err = r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
-		require.NoError(t, err)
 	})
 }
 
@@ -463,7 +424,7 @@ func burst(r *rig, n int, hold time.Duration, opts ...redlock.LockOption) []erro
 }
 
 // On healthy nodes, a wait that runs out reports ErrTaken, whatever the lock is doing at that moment.
-func TestWithWait_Taken(t *testing.T) {
+func TestWait_LimitReportsTaken(t *testing.T) {
 	for _, permits := range [][]redlock.LockOption{nil, {redlock.WithPermits(2)}} {
 		for wait := 200 * time.Millisecond; wait < 208*time.Millisecond; wait += time.Millisecond {
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -482,7 +443,7 @@ func TestWithWait_Taken(t *testing.T) {
 }
 
 // A call waits as long as its attempts and delays imply, however often it is woken, and no longer.
-func TestWithAttempts_Duration(t *testing.T) {
+func TestWait_AttemptsDuration(t *testing.T) {
 	const delay = 300 * time.Millisecond
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
 		"first": func(*rig) {},
@@ -513,7 +474,7 @@ func TestWithAttempts_Duration(t *testing.T) {
 }
 
 // Callers with an attempt limit wait in line like any other.
-func TestWithAttempts_Burst(t *testing.T) {
+func TestWait_AttemptsBurst(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		require.NoError(t, errors.Join(burst(r, 100, 5*time.Millisecond, redlock.WithAttempts(32))...))
@@ -522,7 +483,7 @@ func TestWithAttempts_Burst(t *testing.T) {
 }
 
 // The patience for an outage starts with the outage, not with the call.
-func TestLock_OutageAfterWaiting(t *testing.T) {
+func TestWait_LateOutage(t *testing.T) {
 	quick := redlock.Config{RetryDelayMin: 10 * time.Millisecond, RetryDelayMax: 10 * time.Millisecond}
 	for outage, want := range map[time.Duration]error{900 * time.Millisecond: nil, 5 * time.Second: redlock.ErrNoQuorum} {
 		bubble(t, 3, quick, func(t *testing.T, r *rig) {
@@ -540,7 +501,7 @@ func TestLock_OutageAfterWaiting(t *testing.T) {
 }
 
 // Lock asks the nodes even if the manager believes that it holds the resource.
-func TestLock_StaleLocalHolder(t *testing.T) {
+func TestWait_StaleLocalHolder(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
 		"forced":  func(r *rig) { require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a")) },
 		"expired": func(r *rig) { r.net.AdvanceClocks(2 * time.Hour) },
@@ -559,7 +520,7 @@ func TestLock_StaleLocalHolder(t *testing.T) {
 }
 
 // A caller's long backoff does not hold up the callers behind it.
-func TestWithBackoff_OthersBehind(t *testing.T) {
+func TestWait_LongBackoff(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, func(n *fakeredis.Node) { n.FailWith("*", "LOADING Redis is loading the dataset in memory") })
@@ -573,7 +534,7 @@ func TestWithBackoff_OthersBehind(t *testing.T) {
 }
 
 // A caller does not queue behind a holder with its own token.
-func TestWithToken_Queued(t *testing.T) {
+func TestWait_OwnToken(t *testing.T) {
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		opts = append(opts, redlock.WithWait(time.Second))
 		next := enqueue(r, 1, append(opts, jobToken)...)[0]
@@ -590,10 +551,78 @@ func TestWithToken_Queued(t *testing.T) {
 }
 
 // Concurrent callers that each find a permit free are not waiters.
-func TestWithoutBarging_Permits(t *testing.T) {
+func TestWait_FreePermits(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		errs := burst(r, 10, rtt, redlock.WithPermits(100), redlock.WithWait(0), redlock.WithoutBarging())
 		require.NoError(t, errors.Join(errs...))
+	})
+}
+
+// WithWait outlasts an outage, does not limit the function, and does not hold up callers without it.
+func TestWait_LimitOutlastsOutage(t *testing.T) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		each(r.nodes, (*fakeredis.Node).Kill)
+		time.AfterFunc(8*time.Second, func() { each(r.nodes, (*fakeredis.Node).Start) })
+		var queued sync.WaitGroup
+		queued.Go(func() {
+			sleep(time.Millisecond)
+			if _, err := r.Lock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("Lock without WithWait = %v, want ErrNoQuorum", err)
+			}
+		})
+		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
+			sleep(20 * time.Second)
+			return ctx.Err()
+		}, redlock.WithWait(11*time.Second)))
+		queued.Wait()
+	})
+}
+
+// When WithWait runs out, the error is the outcome and no context's.
+func TestWait_LimitReached(t *testing.T) {
+	type row struct {
+		prepare func(*rig)
+		want    error
+	}
+	forEachCase(t, 3, redlock.Config{}, map[string]row{
+		"held elsewhere": {func(r *rig) { r.mustLock(r.newManager(redlock.Config{}), "a") }, redlock.ErrTaken},
+		"held here":      {func(r *rig) { r.mustLock(r.Manager, "a") }, redlock.ErrTaken},
+		"killed":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Kill) }, redlock.ErrNoQuorum},
+		"paused":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Pause) }, redlock.ErrNoQuorum},
+	}, func(t *testing.T, r *rig, row row) {
+		row.prepare(r)
+		var callers sync.WaitGroup
+		for _, wait := range []time.Duration{5 * time.Second, time.Second} {
+			callers.Go(func() {
+				start := time.Now()
+				_, err := r.Lock(t.Context(), "a", redlock.WithWait(wait))
+				if !errors.Is(err, row.want) || errors.Is(err, context.DeadlineExceeded) || time.Since(start) != wait {
+					t.Errorf("got %v after %v, want %v after %v", err, time.Since(start), row.want, wait)
+				}
+			})
+			advance(time.Millisecond)
+		}
+		callers.Wait()
+		_, err := r.Lock(t.Context(), "a", redlock.WithWait(0))
+		require.ErrorIs(t, err, row.want)
+	})
+}
+
+// waitBehindKey has m wait two seconds for a key with the given TTL.
+func waitBehindKey(r *rig, m *redlock.Manager, ttl time.Duration) {
+	for _, n := range r.nodes {
+		n.Set("a", "theirs", ttl)
+	}
+	if lock, err := m.Lock(r.t.Context(), "a", redlock.WithWait(2*time.Second)); err == nil {
+		r.mustUnlock(lock)
+	}
+}
+
+// A short wait acquires a free lock although the manager must connect first.
+func TestWait_LimitWhileConnecting(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(40 * time.Millisecond)
+		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(100*time.Millisecond)))
 	})
 }

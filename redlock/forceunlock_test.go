@@ -12,79 +12,8 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-func TestInspectTellsWhoHoldsAResourceByMajorityAndNodeByNode(t *testing.T) {
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.newManager(redlock.Config{Owner: "worker"}), "a")
-		r.nodes[2].Do("DEL", "a")
-		advance(4 * time.Second)
-		state, err := r.Inspect(t.Context(), "a")
-		want := redlock.NodeState{Token: lock.Token(), Owner: "worker", Remaining: 6 * time.Second}
-		got := redlock.NodeState{Token: state.Token, Owner: state.Owner, Remaining: state.Remaining}
-		require.NoError(t, err)
-		require.Equal(t, "Locked", state.Locked, true)
-		require.Equal(t, "Fence", state.Fence, 0)
-		require.Equal(t, "holder", got, want)
-		require.Equal(t, "len(Nodes)", len(state.Nodes), 3)
-		want.Node = nodeAddress(1)
-		require.Equal(t, "Nodes[1]", state.Nodes[1], want)
-		require.Equal(t, "Nodes[2]", state.Nodes[2], redlock.NodeState{Node: nodeAddress(2)})
-	})
-}
-
-func TestWhatAMajorityHasSaysWhoHoldsAResourceAndForHowLong(t *testing.T) {
-	const s = time.Second
-	long := strings.Repeat("x", 2000)
-	for name, row := range map[string]struct {
-		kept   []string // by each node: tokens
-		ttl    []time.Duration
-		locked bool
-		token  string
-		left   time.Duration
-		fence  uint64
-	}{
-		"the majority's least":  {[]string{"x", "x", "x"}, []time.Duration{1 * s, 3 * s, 2 * s}, true, "x", 2 * s, 0},
-		"a bare majority":       {[]string{"x", "x", "y"}, []time.Duration{1 * s, 3 * s, 9 * s}, true, "x", 1 * s, 0},
-		"one without expiry":    {[]string{"x", "x", "x"}, []time.Duration{1 * s, 0, 2 * s}, true, "x", 2 * s, 0},
-		"most without expiry":   {[]string{"x", "x", "x"}, []time.Duration{1 * s, 0, 0}, true, "x", -1, 0},
-		"no majority for one":   {[]string{"x", "y", "z"}, []time.Duration{s, s, s}, true, "", 0, 0},
-		"a minority":            {[]string{"x"}, []time.Duration{s}, false, "", 0, 0},
-		"fences are the latest": {[]string{"x\x1f7", "x\x1f9", "x\x1f8"}, []time.Duration{s, s, s}, true, "x", s, 9},
-		"the fence of a loser":  {[]string{"y\x1f9", "x\x1f5", "x\x1f5"}, []time.Duration{s, s, s}, true, "x", s, 5},
-		"what is no lock":       {[]string{long, long}, []time.Duration{0, 0}, true, "", 0, 0},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				for i, value := range row.kept {
-					r.nodes[i].Set("a", value, row.ttl[i])
-				}
-				state, err := r.Inspect(t.Context(), "a")
-				require.NoError(t, err)
-				require.Equal(t, "Locked", state.Locked, row.locked)
-				require.Equal(t, "Token", state.Token, row.token)
-				require.Equal(t, "Fence", state.Fence, row.fence)
-				require.Equal(t, "Remaining", max(state.Remaining, -1), row.left)
-			})
-		})
-	}
-}
-
-func TestInspectWithoutAMajorityReturnsWhatItHas(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
-		r.nodes[0].Kill()
-		if state, err := r.Inspect(t.Context(), "a"); state.Token != "mine" || state.Nodes[0].Err == nil || err != nil {
-			t.Errorf("Inspect with a dead minority = %+v, %v; want the token and the error of node 0", state, err)
-		}
-		r.nodes[1].Kill()
-		state, err := r.Inspect(t.Context(), "a")
-		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.Equal(t, "Locked", state.Locked, false)
-		require.Equal(t, "Nodes[2].Token", state.Nodes[2].Token, "mine")
-		require.Equal(t, "Nodes[1] has an error", state.Nodes[1].Err != nil, true)
-	})
-}
-
-func TestForceUnlockDropsEveryTokenThatANodeKeepsAndNothingElse(t *testing.T) {
+// ForceUnlock deletes the resource whatever its tokens are, and nothing else.
+func TestForceUnlock_AllTokens(t *testing.T) {
 	onBothTransports(t, 4, func(t *testing.T, r *rig) {
 		for i, token := range []string{"one", "another", "one", "with a fence\x1f7"} {
 			r.nodes[i].Set("a", token, time.Duration(i)*time.Minute)
@@ -98,7 +27,8 @@ func TestForceUnlockDropsEveryTokenThatANodeKeepsAndNothingElse(t *testing.T) {
 	})
 }
 
-func TestForceUnlockHitsNoHolderThatComesAfterItHasLooked(t *testing.T) {
+// ForceUnlock does not delete the key of a holder that acquires after its read.
+func TestForceUnlock_SparesNextHolder(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setKeys(time.Minute, time.Minute, time.Minute)
@@ -120,7 +50,8 @@ func TestForceUnlockHitsNoHolderThatComesAfterItHasLooked(t *testing.T) {
 	})
 }
 
-func TestForceUnlockIsNoSuccessWhereNoNodeHasSaidInTimeWhatItKeeps(t *testing.T) {
+// ForceUnlock fails if no node replies to its read in time.
+func TestForceUnlock_ReadTimeout(t *testing.T) {
 	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setKeys(0, 0, 0)
@@ -137,7 +68,8 @@ func TestForceUnlockIsNoSuccessWhereNoNodeHasSaidInTimeWhatItKeeps(t *testing.T)
 	})
 }
 
-func TestForceUnlockDropsNothingOnceItsCtxHasEnded(t *testing.T) {
+// ForceUnlock deletes nothing after its context is done.
+func TestForceUnlock_Deadline(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setKeys(0, 0, 0)
@@ -148,7 +80,8 @@ func TestForceUnlockDropsNothingOnceItsCtxHasEnded(t *testing.T) {
 	})
 }
 
-func TestForceUnlockNeedsTheWordOfAMajorityThatTheResourceIsGone(t *testing.T) {
+// ForceUnlock succeeds only if a majority confirms that the resource is gone.
+func TestForceUnlock_Quorum(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"dead": (*fakeredis.Node).Kill, "may not delete": func(node *fakeredis.Node) { node.Deny("del") },
 		"keeps no lock": func(node *fakeredis.Node) { node.Do("DEL", "a"); node.Do("RPUSH", "a", "no", "lock") },
@@ -162,7 +95,8 @@ func TestForceUnlockNeedsTheWordOfAMajorityThatTheResourceIsGone(t *testing.T) {
 	})
 }
 
-func TestALockOfThisManagerThatIsForcedIsLostAtOnceAndGoesToWhoeverWaits(t *testing.T) {
+// ForceUnlock ends the manager's own lock at once, and notifies the waiters.
+func TestForceUnlock_OwnLock(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, kept := r.mustLock(r.Manager, "a", redlock.WithNoExpiry()), r.mustLock(r.Manager, "b")
 		won := r.lockAsync(r.newManager(rarePolling), "a")
@@ -176,7 +110,8 @@ func TestALockOfThisManagerThatIsForcedIsLostAtOnceAndGoesToWhoeverWaits(t *test
 	})
 }
 
-func TestForceUnlockAllDropsWhatBeginsWithThePrefixAndMayBeALock(t *testing.T) {
+// ForceUnlockAll takes its prefix literally, and deletes only keys that may be locks.
+func TestForceUnlockAll_Prefix(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		for _, prefix := range []string{"job:", "a*", "a?", "a[b]", `a\`, "[^a]", "*", "ü*", "a\n*"} {
 			for _, node := range r.nodes {
@@ -200,7 +135,8 @@ func TestForceUnlockAllDropsWhatBeginsWithThePrefixAndMayBeALock(t *testing.T) {
 	})
 }
 
-func TestForceUnlockAllOfManyResourcesCountsEachOnceAndLeavesTheLibrarysOwn(t *testing.T) {
+// ForceUnlockAll counts each resource once, names a dead node, and spares the library's own keys.
+func TestForceUnlockAll_ManyResources(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{KeyPrefix: "redlock:"}, func(t *testing.T, r *rig) {
 		for _, node := range r.nodes {
@@ -218,7 +154,8 @@ func TestForceUnlockAllOfManyResourcesCountsEachOnceAndLeavesTheLibrarysOwn(t *t
 	})
 }
 
-func TestForceUnlockAllThatIsCutShortBlamesNoNode(t *testing.T) {
+// A ForceUnlockAll that runs into its deadline does not blame the nodes.
+func TestForceUnlockAll_Interrupted(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]string{
 		"connecting": "PING", "dropping": "EVALSHA",
 	}, func(t *testing.T, r *rig, command string) {
@@ -234,5 +171,16 @@ func TestForceUnlockAllThatIsCutShortBlamesNoNode(t *testing.T) {
 		_, err := r.ForceUnlockAll(withTimeout(t, 100*time.Millisecond), "a")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, redlock.ErrNoQuorum)
+	})
+}
+
+// ForceUnlockAll ends with its deadline, even through a client that ignores it.
+func TestForceUnlockAll_Deadline(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
+		start := time.Now()
+		_, err := r.ForceUnlockAll(withTimeout(t, 200*time.Millisecond), "a")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Between(t, "elapsed time", time.Since(start), 0, 200*time.Millisecond)
 	})
 }

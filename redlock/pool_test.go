@@ -2,11 +2,9 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,6 +16,23 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
+
+// useClient replaces the rig's manager with one on a client for the first node.
+func useClient(r *rig, options redis.Options) *redis.Client {
+	client := r.newClient(options)
+	r.Manager = r.newManager(onClient(client))
+	return client
+}
+
+// fillPool leaves n idle connections in the client's pipeline pool.
+func fillPool(r *rig, c *redis.Client, n int) {
+	r.setRoundTrip(2 * time.Millisecond)
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(func() { p := c.Pipeline(); p.Ping(context.Background()); p.Exec(context.Background()) })
+	}
+	wg.Wait()
+}
 
 // pools are ways in which applications configure the pool of their client.
 var pools = map[string]redis.Options{
@@ -100,7 +115,7 @@ func requireRecovery(r *rig, m *redlock.Manager) {
 }
 
 // While its server stays demoted, a manager opens few connections. It follows the address when that moves.
-func TestRecovery_Demoted(t *testing.T) {
+func TestPool_Demoted(t *testing.T) {
 	forEachCase(t, 2, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
@@ -117,7 +132,7 @@ func TestRecovery_Demoted(t *testing.T) {
 
 // While writes are paused, a manager blocks at most five connections and never the application's last
 // one. Afterwards it recovers, and falls silent.
-func TestRecovery_PausedWrites(t *testing.T) {
+func TestPool_PausedWrites(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		unpaused := make(chan struct{})
@@ -150,7 +165,7 @@ func TestRecovery_PausedWrites(t *testing.T) {
 }
 
 // A frozen server costs the application none of its idle connections beyond the budget.
-func TestRecovery_Frozen(t *testing.T) {
+func TestPool_Frozen(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
@@ -169,7 +184,7 @@ func TestRecovery_Frozen(t *testing.T) {
 }
 
 // After a NAT has dropped all connections, one stall is enough to replace them.
-func TestRecovery_DroppedConnections(t *testing.T) {
+func TestPool_DroppedConnections(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
@@ -191,72 +206,8 @@ func TestRecovery_DroppedConnections(t *testing.T) {
 	})
 }
 
-// limiter is a redis.Limiter that refuses everything while it is set.
-type limiter struct{ atomic.Bool }
-
-func (l *limiter) Allow() error {
-	if l.Load() {
-		return errors.New("rate limit exceeded")
-	}
-	return nil
-}
-
-func (*limiter) ReportResult(error) {}
-
-// A Limiter that refuses commands makes a call wait. It does not take the node down.
-func TestRecovery_Limiter(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		refusing := new(limiter)
-		a := newApplication(r, redis.Options{Limiter: refusing})
-		handshakes := countCommands(r.nodes[0], "SCRIPT")
-		refusing.Store(true)
-		time.AfterFunc(1800*time.Millisecond, func() { refusing.Store(false) })
-		r.mustUnlock(r.mustLock(a.Manager, "a"))
-		require.Equal(t, "SCRIPT commands", countCommands(r.nodes[0], "SCRIPT"), handshakes)
-	})
-}
-
-// A demoted master gives no answer about a lock, although it would run a script that only reads.
-func TestRecovery_StaleReads(t *testing.T) {
-	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *redlock.Lock) error{
-		"IsHeld": func(ctx context.Context, _ *rig, l *redlock.Lock) error {
-			_, err := l.IsHeld(ctx)
-			return err
-		},
-		"Inspect": func(ctx context.Context, r *rig, _ *redlock.Lock) error {
-			_, err := r.Inspect(ctx, "a")
-			return err
-		},
-		"Extend without the key": func(ctx context.Context, r *rig, l *redlock.Lock) error {
-			r.nodes[0].FlushAll()
-			return l.Extend(ctx, 0)
-		},
-		"Unlock without the key": func(ctx context.Context, r *rig, l *redlock.Lock) error {
-			r.nodes[0].FlushAll()
-			return l.Unlock(ctx)
-		},
-	}, func(t *testing.T, r *rig, call func(context.Context, *rig, *redlock.Lock) error) {
-		lock := r.mustLock(r.Manager, "a")
-		r.nodes[0].Demote()
-		require.ErrorIs(t, call(t.Context(), r, lock), redlock.ErrNoQuorum)
-		r.nodes[0].SetRole("master")
-	})
-}
-
-// A server that accepts connections and refuses every command is not dialed in a tight loop.
-func TestRecovery_RefusedCommands(t *testing.T) {
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		r.nodes[0].FailWith("evalsha", "MOVED 1 10.0.0.1:6379")
-		_ = lock.Unlock(t.Context())
-		before := countCommands(r.nodes[0], "PING")
-		advance(5 * time.Second)
-		require.Between(t, "handshakes in 5s", countCommands(r.nodes[0], "PING")-before, 1, 55)
-	})
-}
-
 // While the application uses all connections, a call waits for one. It does not take the node down.
-func TestRecovery_BusyPool(t *testing.T) {
+func TestPool_Busy(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, map[string]redis.Options{
 		"PoolSize":       {PoolSize: 4, PipelinePoolSize: -1},
 		"MaxActiveConns": {PoolSize: 10, MaxActiveConns: 4, PipelinePoolSize: -1},
@@ -276,7 +227,7 @@ func TestRecovery_BusyPool(t *testing.T) {
 }
 
 // Dead connections do not pile up in a client that has no timeout.
-func TestRecovery_NoTimeout(t *testing.T) {
+func TestPool_NoTimeout(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		a := newApplication(r, redis.Options{PoolSize: 10, PipelinePoolSize: -1, ReadTimeout: -1})
 		for range 20 {
@@ -288,20 +239,34 @@ func TestRecovery_NoTimeout(t *testing.T) {
 	})
 }
 
-// Every script has an argument where a hook that prefixes keys looks for one, probes included.
-func TestRecovery_HookExpectsKey(t *testing.T) {
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		a := newApplication(r, redis.Options{})
-		a.client.AddHook(beforeEach(func(cmd redis.Cmder) {
-			if strings.HasPrefix(cmd.Name(), "eval") && len(cmd.Args()) < 4 {
-				t.Errorf("the hook got %q, want an argument after numkeys", cmd.Args())
-			}
-		}))
-		r.nodes[0].Pause()
-		time.AfterFunc(1500*time.Millisecond, r.nodes[0].Resume)
-		r.mustUnlock(r.mustLock(a.Manager, "a"))
-		if countCommands(r.nodes[0], "EVAL") == 0 {
-			t.Error("there was no probe")
+// Calls and renewed locks survive the silent loss of all pooled connections.
+func TestPool_AllDead(t *testing.T) {
+	for _, idle := range []int{1, 2, 4, 10} {
+		for _, what := range []string{"do", "hold"} {
+			t.Run(fmt.Sprint(what, idle), func(t *testing.T) {
+				bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+					fillPool(r, useClient(r, redis.Options{}), idle)
+					l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+					r.dropConnections()
+					if what == "do" {
+						require.NoError(t, r.Do(t.Context(), "b", noWork))
+						return
+					}
+					sleep(20 * time.Second)
+					require.NoError(t, l.Err())
+				})
+			})
 		}
+	}
+}
+
+// The first call after a restart succeeds, however many broken connections the pool has.
+func TestPool_AfterRestart(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
+		fillPool(r, useClient(r, redis.Options{}), 10)
+		r.connect()
+		r.nodes[0].Start()
+		advance(time.Second)
+		r.mustUnlock(r.mustLock(r.Manager, "a"))
 	})
 }

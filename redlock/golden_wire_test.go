@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"crypto/sha1"
-	"flag"
 	"fmt"
 	"regexp"
 	"slices"
@@ -21,8 +20,6 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-var updateWire = flag.Bool("update-wire", false, "write testdata/wire.golden anew; see docs/wire.md")
-
 const wireGolden = "testdata/wire.golden"
 
 // The settings under which the wire is written down.
@@ -36,7 +33,8 @@ var scriptTexts = []struct{ name, text string }{
 	{"waiters", scripts.Waiters}, {"retire", scripts.Retire},
 }
 
-func TestWhatGoesOverTheWireIsWhatTheGoldenFileHolds(t *testing.T) {
+// The commands and scripts that a node receives are those in testdata/wire.golden.
+func TestGolden_Wire(t *testing.T) {
 	tr := new(transcript)
 	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofOneNode(r) })
 	bubble(t, 3, wireConfig, func(_ *testing.T, r *rig) { tr.ofThreeNodes(r) })
@@ -51,18 +49,18 @@ func TestWhatGoesOverTheWireIsWhatTheGoldenFileHolds(t *testing.T) {
 		}
 	}
 	// Programs of other versions and libraries share the wire: docs/wire.md says what a
-	// change needs, before -update-wire writes it down.
-	compareWithGolden(t, wireGolden, tr.text.String(), *updateWire)
+	// change needs, before -update writes it down.
+	compareWithGolden(t, wireGolden, tr.text.String())
 }
 
-// transcript is what one node was sent, in words that are the same in each run.
+// A transcript records the commands of one node in a form that is the same in every run.
 type transcript struct {
 	text   strings.Builder
 	node   *fakeredis.Node
 	others []int // the connections of somebody else
 }
 
-// follow tells of the first node of r from now on, less some connections.
+// follow records the first node of r from now on, except for some connections.
 func (tr *transcript) follow(r *rig, others ...int) {
 	tr.node = r.nodes[0]
 	tr.others = others
@@ -75,7 +73,7 @@ func (tr *transcript) title(title string) {
 	tr.text.WriteString("# " + title + "\n")
 }
 
-// section tells what act has the node be sent.
+// section records the commands that act causes.
 func (tr *transcript) section(title string, act func()) {
 	synctest.Wait()
 	before := len(tr.node.Commands())
@@ -142,7 +140,7 @@ func wireLine(c fakeredis.Command) string {
 	}
 }
 
-// ofOneNode tells of calls whose commands on one node have one possible order.
+// ofOneNode records calls whose commands on one node have one possible order.
 func (tr *transcript) ofOneNode(r *rig) {
 	ctx, node := r.t.Context(), r.nodes[0]
 	rival := r.newManager(wireConfig)
@@ -208,7 +206,7 @@ func (tr *transcript) ofOneNode(r *rig) {
 	})
 }
 
-// ofWaiter tells of a call that waits for the rival.
+// ofWaiter records a call that waits for the rival.
 func (tr *transcript) ofWaiter(r *rig, rival *redlock.Manager, what string, opts ...redlock.LockOption) {
 	ctx := r.t.Context()
 	lock := r.mustLock(rival, "report", opts...)
@@ -230,7 +228,7 @@ func (tr *transcript) ofWaiter(r *rig, rival *redlock.Manager, what string, opts
 	})
 }
 
-// ofThreeNodes tells what one node is sent where it stands apart from the others.
+// ofThreeNodes records what one node is sent where it stands apart from the others.
 func (tr *transcript) ofThreeNodes(r *rig) {
 	ctx, node := r.t.Context(), r.nodes[0]
 	r.connect()
@@ -266,7 +264,7 @@ func (tr *transcript) ofThreeNodes(r *rig) {
 	require.NoError(r.t, lock.Unlock(ctx))
 }
 
-// ofSettings tells what the settings of a node change.
+// ofSettings records what the settings of a node change.
 func (tr *transcript) ofSettings(r *rig) {
 	ctx, node := r.t.Context(), r.nodes[0]
 	with := func(n redlock.Node) *redlock.Manager {
@@ -303,7 +301,7 @@ func (tr *transcript) ofSettings(r *rig) {
 	require.NoError(r.t, m.Close(ctx)) // before its client
 }
 
-// ofSentinel tells what a Sentinel is asked, in no order: two connections ask.
+// ofSentinel records what a Sentinel is asked, in no order: two connections ask.
 func (tr *transcript) ofSentinel(t *testing.T) {
 	var mu sync.Mutex
 	var lines []string // guarded by mu
@@ -312,7 +310,7 @@ func (tr *transcript) ofSentinel(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			lines = append(lines, wireLine(c))
-			return fakes[0].answer(c)
+			return fakes[0].reply(c)
 		})
 		r.connect()
 		synctest.Wait()

@@ -1,0 +1,81 @@
+package redlock_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// An address is refused while it leads to several masters, and accepted again afterwards.
+func TestBalancer_Temporary(t *testing.T) {
+	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
+		r.connect()
+		leadInTurn(leads, 0, 3)
+		r.nodes[0].KillClients()
+		advance(time.Second)
+		require.ErrorAs[*redlock.ConfigError](t, r.Ping(t.Context()))
+		leadTo(leads, 3)
+		advance(10 * time.Second)
+		r.connect()
+	})
+}
+
+// An address that leads to several masters in turn is refused before it grants a lock. One that leads
+// to a master and its replica is not.
+func TestBalancer_FirstUse(t *testing.T) {
+	kinds := map[string]func(*rig, dialer) redlock.Node{
+		"address": func(_ *rig, dial dialer) redlock.Node { return redlock.Node{Host: "redis.internal", Dialer: dial} },
+		"client": func(r *rig, dial dialer) redlock.Node {
+			return redlock.Client(r.newClient(redis.Options{Addr: "redis.internal:6379", Dialer: dial}))
+		},
+		"busy client": func(r *rig, dial dialer) redlock.Node {
+			client := r.newClient(redis.Options{Addr: "redis.internal:6379", Dialer: dial})
+			(&application{client: client}).fillPools(r.t.Context())
+			return redlock.Client(client)
+		},
+		"one connection": func(r *rig, dial dialer) redlock.Node {
+			options := redis.Options{Addr: "redis.internal:6379", Dialer: dial, PoolSize: 1, PipelinePoolSize: -1}
+			return redlock.Client(r.newClient(options))
+		},
+	}
+	forEachCase(t, 2, redlock.Config{}, kinds, func(t *testing.T, r *rig, kind func(*rig, dialer) redlock.Node) {
+		r.setRoundTrip(rtt)
+		var leads atomic.Pointer[func() int]
+		leadInTurn(&leads, 0, 1)
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{kind(r,
+			func(ctx context.Context, network, _ string) (net.Conn, error) {
+				return r.net.DialContext(ctx, network, nodeAddress((*leads.Load())()))
+			})}})
+		for range 20 {
+			if _, err := m.TryLock(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "load balancer") {
+				t.Fatalf("TryLock = %v, want an error about the load balancer", err)
+			}
+			advance(time.Second)
+		}
+		r.requireKeys("a", 0)
+
+		r.nodes[1].SetRole("slave")
+		advance(time.Minute)
+		require.NoError(t, m.Ping(t.Context()))
+	})
+}
+
+// Managers on one client check its address only once.
+func TestBalancer_SharedClient(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		a := newApplication(r, redis.Options{})
+		before := a.dials.Load()
+		for range 10 {
+			require.NoError(t, r.newManager(onClient(a.client)).Ping(t.Context()))
+		}
+		require.Equal(t, "new connections", a.dials.Load()-before, 0)
+	})
+}

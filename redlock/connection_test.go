@@ -1,0 +1,331 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// A manager connects at its first use, once to each node, however many callers it has.
+func TestConnection_OnePerNode(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		advance(time.Minute)
+		each(r.nodes, func(node *fakeredis.Node) {
+			require.Equal(t, "connections before the first use", len(node.Conns()), 0)
+		})
+		var calls sync.WaitGroup
+		for i := range 200 {
+			calls.Go(func() {
+				lock, err := r.Lock(t.Context(), fmt.Sprint(i))
+				if err == nil {
+					err = lock.Unlock(t.Context())
+				}
+				if err != nil {
+					t.Errorf("resource %d: error = %v, want nil", i, err)
+				}
+			})
+		}
+		calls.Wait()
+		synctest.Wait()
+		each(r.nodes, func(node *fakeredis.Node) {
+			require.Equal(t, "connections", len(node.Conns()), 1)
+		})
+	})
+}
+
+// A connection that the server closes does not cost the next call a vote.
+func TestConnection_ClosedByServer(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+		"idle for too long": func(node *fakeredis.Node) { node.SetIdleTimeout(time.Second) },
+		"killed":            (*fakeredis.Node).KillClients,
+	}, func(t *testing.T, r *rig, closes func(*fakeredis.Node)) {
+		each(r.nodes, closes)
+		for _, idle := range []time.Duration{10 * time.Second, 1500 * time.Millisecond} {
+			r.connect()
+			advance(idle)
+			each(r.nodes, closes)
+			synctest.Wait()
+			lock := r.mustLock(r.Manager, "a")
+			r.requireKeys("a", 3)
+			r.mustUnlock(lock)
+		}
+	})
+}
+
+// An idle connection that has gone silent is replaced before it is needed.
+func TestConnection_Silent(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		silent := r.nodes[0].Conns()[0]
+		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action { return fakeredis.Action{Drop: c.Conn == silent} })
+		advance(15 * time.Second)
+		r.mustLock(r.Manager, "a")
+		r.requireKeys("a", 3)
+	})
+}
+
+// A node votes again within a second of its return.
+func TestConnection_NodeReturns(t *testing.T) {
+	for name, fault := range map[string]func(*fakeredis.Node){
+		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
+		"cut off":        func(node *fakeredis.Node) { node.Blackhole(true) },
+		"it had no room": func(node *fakeredis.Node) { node.SetMaxClients(1); node.KillClients() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+				r.connect()
+				if name == "it had no room" {
+					if c, err := r.net.DialContext(t.Context(), "tcp", nodeAddress(1)); err == nil {
+						defer c.Close()
+					}
+				}
+				fault(r.nodes[1])
+				advance(17 * time.Second)
+				r.nodes[1].SetMaxClients(0)
+				r.clearFaults(1)
+				advance(time.Second)
+				r.mustLock(r.Manager, "a")
+				r.requireKeys("a", 3)
+			})
+		})
+	}
+}
+
+// A node that accepts no more bytes delays no call, and votes again when it recovers.
+func TestConnection_FullBuffer(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].SetBuffer(4 << 10)
+		r.connect()
+		goroutines, start := runtime.NumGoroutine(), time.Now()
+		r.nodes[0].Blackhole(true)
+		for i := range 500 {
+			r.mustUnlock(r.mustLock(r.Manager, fmt.Sprint(i)))
+		}
+		if took, more := time.Since(start), runtime.NumGoroutine()-goroutines; took != 0 || more > 2 {
+			t.Errorf("500 locks took %v and added %d goroutines, want no time and at most 2", took, more)
+		}
+		advance(10 * time.Second)
+		r.nodes[0].Blackhole(false)
+		advance(time.Second)
+		r.mustLock(r.Manager, "a")
+		r.requireKeys("a", 3)
+	})
+}
+
+// A reply that does not fit its command is not a grant, and ends the connection.
+func TestConnection_UnexpectedReply(t *testing.T) {
+	for _, broken := range []string{
+		":1\r\n", "+PONG\r\n", "+OK\r\n", "*0\r\n", "garbage\r\n", "$-1\r\n$-1\r\n", "+O", "\x00\x01",
+	} {
+		t.Run(fmt.Sprintf("%q", broken), func(t *testing.T) {
+			bubble(t, 1, shortTimeout, func(t *testing.T, r *rig) {
+				r.connect()
+				first := r.nodes[0].Conns()[0]
+				once := true
+				r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+					if c.Name == "SET" && once {
+						once, a.Reply = false, broken
+					}
+					return a
+				})
+				_, err := r.TryLock(t.Context(), "a")
+				if broken == "$-1\r\n$-1\r\n" { // the first of the two is a good answer
+					require.NoError(t, err)
+				} else {
+					require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				}
+				advance(3 * time.Second)
+				if ids := r.nodes[0].Conns(); len(ids) != 1 || ids[0] == first {
+					t.Errorf("connections = %v, want one other than %d", ids, first)
+				}
+			})
+		})
+	}
+}
+
+// Node.Dialer opens every connection of its node, and gets at most 2s for one.
+func TestConnection_Dialer(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		var dials atomic.Int32
+		m := r.newManager(redlock.Config{NodeTimeout: time.Minute, Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: func(
+			ctx context.Context, network, address string,
+		) (net.Conn, error) {
+			if dials.Add(1) > 4 {
+				<-ctx.Done()
+			}
+			return r.net.DialContext(ctx, network, address)
+		}}}})
+		r.mustLock(r.Manager, "a")
+		ctx := withTimeout(t, time.Second)
+		_, _ = m.Lock(ctx, "a")                      // one for commands, its witness, and one for releases
+		_, err := m.ForceUnlockAll(t.Context(), "a") // one for SCAN
+		require.NoError(t, err)
+		require.Equal(t, "dials", dials.Load(), 4)
+		r.nodes[0].KillClients()
+		start := time.Now()
+		require.ErrorIs(t, m.Ping(t.Context()), redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 2*time.Second)
+	})
+}
+
+// The first call succeeds on a distant network, and a warm acquire takes one round trip.
+func TestConnection_DistantNodes(t *testing.T) {
+	for _, roundTrip := range []time.Duration{8 * time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond} {
+		for name, opt := range map[string]redlock.LockOption{"plain": redlock.WithCarry(nil), "token": jobToken} {
+			t.Run(fmt.Sprint(roundTrip, name), func(t *testing.T) {
+				onBothTransports(t, 3, func(t *testing.T, r *rig) {
+					r.setRoundTrip(roundTrip)
+					ttl := redlock.WithTTL(500 * time.Millisecond)
+					r.mustUnlock(r.mustLock(r.Manager, "a", ttl, opt))
+					advance(4 * roundTrip) // a node that connected late may still have to release
+					start := time.Now()
+					r.mustLock(r.Manager, "a", ttl, opt)
+					require.Equal(t, "elapsed time", time.Since(start), roundTrip)
+				})
+			})
+		}
+	}
+}
+
+// Connecting takes one round trip after the dial, whatever the settings.
+func TestConnection_Handshake(t *testing.T) {
+	nodes := []redlock.Node{{Host: "10.0.0.1", Password: "secret", DB: 2, ClientName: "billing"}}
+	bubble(t, 1, redlock.Config{Nodes: nodes}, func(t *testing.T, r *rig) {
+		r.nodes[0].SetPassword("secret")
+		r.setRoundTrip(100 * time.Millisecond)
+		start := time.Now()
+		r.mustLock(r.Manager, "a")
+		require.Equal(t, "elapsed time", time.Since(start), 300*time.Millisecond)
+	})
+}
+
+// Every call succeeds if the servers are healthy, whatever has happened to the connections.
+func TestConnection_Replaced(t *testing.T) {
+	for name, fault := range map[string]func(*rig){
+		"dropped": (*rig).dropConnections,
+		"stalled": func(r *rig) {
+			each(r.nodes, (*fakeredis.Node).Pause)
+			time.AfterFunc(300*time.Millisecond, func() { each(r.nodes, (*fakeredis.Node).Resume) })
+		},
+		"just back": func(r *rig) {
+			each(r.nodes, (*fakeredis.Node).Kill)
+			advance(200 * time.Millisecond)
+			each(r.nodes, (*fakeredis.Node).Start)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
+				lock := r.mustLock(r.Manager, "a")
+				fault(r)
+				require.NoError(t, call(r, lock))
+			})
+		})
+	}
+}
+
+// A silent Pub/Sub connection is replaced.
+func TestConnection_DeadSubscription(t *testing.T) {
+	bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.newManager(redlock.Config{TTL: time.Hour}), "a")
+		won := r.lockAsync(r.Manager, "a", redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
+		advance(time.Second)
+		subscription := slices.Max(r.nodes[0].Conns())
+		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
+			return fakeredis.Action{DropReply: c.Conn == subscription}
+		})
+		advance(12 * time.Second)
+		r.mustUnlock(lock)
+		if len(won) == 0 {
+			t.Error("the waiter missed the release")
+		}
+	})
+}
+
+// A burst of callers waits for room, while renewals and releases go on.
+func TestConnection_Burst(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		renewed := r.mustLock(r.Manager, "renewed", redlock.WithTTL(300*time.Millisecond), redlock.WithAutoRenew())
+		released := r.mustLock(r.Manager, "released")
+		r.nodes[0].SetBuffer(16 << 20)
+		r.setRoundTrip(80 * time.Millisecond)
+		var callers sync.WaitGroup
+		for i := range 10_000 {
+			callers.Go(func() {
+				lock, err := r.TryLock(t.Context(), fmt.Sprint(i))
+				if err == nil {
+					err = lock.Detach()
+				}
+				if err != nil {
+					t.Errorf("resource %d: error = %v, want nil", i, err)
+				}
+			})
+		}
+		synctest.Wait()
+		start := time.Now()
+		require.NoError(t, released.Unlock(t.Context()))
+		require.Between(t, "elapsed time", time.Since(start), 0, 80*time.Millisecond)
+		callers.Wait()
+		require.NoError(t, renewed.Err())
+	})
+}
+
+// Every dial gets the whole ConnectTimeout, so a server that is slow to accept returns after an outage.
+func TestConnection_SlowRedial(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		slowly := func(ctx context.Context, network, address string) (net.Conn, error) {
+			select {
+			case <-time.After(900 * time.Millisecond):
+				return r.net.DialContext(ctx, network, address)
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: slowly}}})
+		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
+		r.nodes[0].Kill()
+		advance(1500 * time.Millisecond)
+		r.nodes[0].Start()
+		advance(20 * time.Second)
+		require.NoError(t, lock.Err())
+	})
+}
+
+// The user "default" logs in with its password alone, which is all that Kvrocks accepts in AUTH.
+func TestConnection_DefaultUser(t *testing.T) {
+	nodes := []redlock.Node{{Host: "10.0.0.1", Username: "default", Password: "secret"}}
+	bubble(t, 1, redlock.Config{Nodes: nodes}, func(_ *testing.T, r *rig) {
+		r.nodes[0].SetPassword("secret")
+		r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			if c.Name == "AUTH" && len(c.Args) > 1 {
+				a.Reply = "-ERR wrong number of arguments\r\n"
+			}
+			return a
+		})
+		r.mustLock(r.Manager, "a")
+	})
+}
+
+// A server that accepts connections and refuses every command is not dialed in a tight loop.
+func TestConnection_RefusedCommands(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[0].FailWith("evalsha", "MOVED 1 10.0.0.1:6379")
+		_ = lock.Unlock(t.Context())
+		before := countCommands(r.nodes[0], "PING")
+		advance(5 * time.Second)
+		require.Between(t, "handshakes in 5s", countCommands(r.nodes[0], "PING")-before, 1, 55)
+	})
+}

@@ -1,0 +1,178 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// Extend makes the lock last for the given TTL from now, or for its own TTL if that is 0.
+func TestExtend_ResetsTTL(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		advance(6 * time.Second)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		if got, want := lock.Remaining(), 10*time.Second-102*time.Millisecond; got != want {
+			t.Errorf("%v is left, want %v", got, want)
+		}
+		require.NoError(t, lock.Extend(t.Context(), time.Minute))
+		synctest.Wait()
+		each(r.nodes, func(node *fakeredis.Node) {
+			require.Equal(t, "PTTL", node.PTTL("a"), time.Minute)
+			require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
+		})
+		advance(lock.Remaining())
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
+	})
+}
+
+// Extend never shortens a lock, even if a node executes it after a longer extension.
+func TestExtend_NeverShortens(t *testing.T) {
+	bubble(t, 1, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		until := lock.Until()
+		require.NoError(t, lock.Extend(t.Context(), time.Second))
+		require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
+		late := make(chan struct{})
+		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Until: late}))
+		require.ErrorIs(t, lock.Extend(t.Context(), 20*time.Second), redlock.ErrNoQuorum)
+		r.nodes[0].OnCommand(nil)
+		successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
+		require.NoError(t, err)
+		require.NoError(t, successor.Extend(t.Context(), time.Minute))
+		close(late)
+		synctest.Wait()
+		require.Between(t, "PTTL", r.nodes[0].PTTL("a"), 59*time.Second, time.Minute)
+	})
+}
+
+// An extension with a shorter TTL leaves the key's TTL unchanged.
+func TestExtend_KeepsLongerTTL(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
+		want := r.nodes[0].PTTL("a")
+		require.NoError(t, lock.Extend(t.Context(), time.Second))
+		if got := r.nodes[0].PTTL("a"); got != want {
+			t.Errorf("PTTL = %v, want %v", got, want)
+		}
+	})
+}
+
+// Extend of a lock that has expired or was released fails without a request.
+func TestExtend_EndedLock(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
+		expired, released := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
+		r.mustUnlock(released)
+		advance(5 * time.Second)
+		each(r.nodes, (*fakeredis.Node).Pause)
+		start := time.Now()
+		_, asked := expired.IsHeld(t.Context())
+		for _, err := range []error{expired.Extend(t.Context(), 0), expired.ExtendBy(t.Context(), 1), asked} {
+			require.ErrorIs(t, err, redlock.ErrExpired)
+		}
+		require.ErrorIs(t, released.Extend(t.Context(), 0), redlock.ErrReleased)
+		require.Equal(t, "elapsed time", time.Since(start), 0)
+	})
+}
+
+// Replies that arrive after the lock has expired do not revive it.
+func TestExtend_LateReplies(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: time.Second, NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		advance(900 * time.Millisecond)
+		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
+		end := lock.Until()
+		err := lock.Extend(t.Context(), time.Minute)
+		if !errors.Is(err, redlock.ErrNoQuorum) && !errors.Is(err, redlock.ErrExpired) {
+			t.Errorf("Extend = %v, want ErrNoQuorum or ErrExpired", err)
+		}
+		if late := time.Since(end); late > 0 {
+			t.Errorf("Extend returned %v after the lock expired, want no later", late)
+		}
+		advance(time.Second)
+		require.Equal(t, "Valid", lock.Valid(), false)
+	})
+}
+
+// Without a quorum, Extend neither changes the lock nor repairs a key.
+func TestExtend_NoQuorum(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		until := lock.Until()
+		each(r.nodes[:2], (*fakeredis.Node).Pause)
+		r.nodes[2].FlushAll()
+		require.ErrorIs(t, lock.Extend(t.Context(), time.Minute), redlock.ErrNoQuorum)
+		require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
+		require.NoError(t, lock.Err())
+		synctest.Wait()
+		require.Equal(t, "EXISTS a on node 2", r.nodes[2].Exists("a"), false)
+	})
+}
+
+// Extend and IsHeld end a lock that a majority no longer has, and restore none of its keys.
+func TestExtend_Lost(t *testing.T) {
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*redlock.Lock, context.Context) error{
+		"Extend": func(l *redlock.Lock, ctx context.Context) error { return l.Extend(ctx, 0) },
+		"IsHeld": func(l *redlock.Lock, ctx context.Context) error { _, err := l.IsHeld(ctx); return err },
+	}, func(t *testing.T, r *rig, ask func(*redlock.Lock, context.Context) error) {
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[0].Set("a", "thief", 0)
+		require.NoError(t, ask(lock, t.Context()))
+		r.nodes[1].FlushAll()
+		require.ErrorIs(t, ask(lock, t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
+		select {
+		case <-lock.Done():
+		default:
+			t.Error("Done is open")
+		}
+		synctest.Wait()
+		require.Equal(t, "Err", lock.Err(), redlock.ErrLost)
+		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "thief")
+		require.Equal(t, "EXISTS a on node 1", r.nodes[1].Exists("a"), false)
+	})
+}
+
+// Concurrent extensions of one lock run one after the other.
+func TestExtend_Concurrent(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(10*time.Millisecond, 0) })
+		start := time.Now()
+		var all sync.WaitGroup
+		for i := range 5 {
+			all.Go(func() {
+				if err := lock.Extend(t.Context(), time.Duration(20-i)*time.Second); err != nil {
+					t.Errorf("Extend = %v, want nil", err)
+				}
+			})
+		}
+		all.Wait()
+		require.Equal(t, "elapsed time", time.Since(start), 50*time.Millisecond)
+	})
+}
+
+// ExtendBy adds to the remaining validity, and rejects a duration that is not positive.
+func TestExtendBy_AddsToRemaining(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: 10 * time.Second, Margin: time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		advance(3 * time.Second)
+		left := lock.Remaining()
+		require.NoError(t, lock.ExtendBy(t.Context(), 4*time.Second))
+		got, want := lock.Remaining(), left+4*time.Second
+		if got < want || got > want+2*time.Millisecond {
+			t.Errorf("%v is left, want %v", got, want)
+		}
+		for _, d := range []time.Duration{0, -1} {
+			requirelock.ConfigError(t, lock.ExtendBy(t.Context(), d), "d")
+		}
+	})
+}

@@ -1,0 +1,105 @@
+package redlock_test
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// Inspect reports the holder according to the majority, and the state of each node.
+func TestInspect_Holder(t *testing.T) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.newManager(redlock.Config{Owner: "worker"}), "a")
+		r.nodes[2].Do("DEL", "a")
+		advance(4 * time.Second)
+		state, err := r.Inspect(t.Context(), "a")
+		want := redlock.NodeState{Token: lock.Token(), Owner: "worker", Remaining: 6 * time.Second}
+		got := redlock.NodeState{Token: state.Token, Owner: state.Owner, Remaining: state.Remaining}
+		require.NoError(t, err)
+		require.Equal(t, "Locked", state.Locked, true)
+		require.Equal(t, "Fence", state.Fence, 0)
+		require.Equal(t, "holder", got, want)
+		require.Equal(t, "len(Nodes)", len(state.Nodes), 3)
+		want.Node = nodeAddress(1)
+		require.Equal(t, "Nodes[1]", state.Nodes[1], want)
+		require.Equal(t, "Nodes[2]", state.Nodes[2], redlock.NodeState{Node: nodeAddress(2)})
+	})
+}
+
+// The majority determines the token, the remaining time and the fencing token that Inspect reports.
+func TestInspect_Majority(t *testing.T) {
+	const s = time.Second
+	long := strings.Repeat("x", 2000)
+	for name, row := range map[string]struct {
+		kept   []string // by each node: tokens
+		ttl    []time.Duration
+		locked bool
+		token  string
+		left   time.Duration
+		fence  uint64
+	}{
+		"the majority's least":  {[]string{"x", "x", "x"}, []time.Duration{1 * s, 3 * s, 2 * s}, true, "x", 2 * s, 0},
+		"a bare majority":       {[]string{"x", "x", "y"}, []time.Duration{1 * s, 3 * s, 9 * s}, true, "x", 1 * s, 0},
+		"one without expiry":    {[]string{"x", "x", "x"}, []time.Duration{1 * s, 0, 2 * s}, true, "x", 2 * s, 0},
+		"most without expiry":   {[]string{"x", "x", "x"}, []time.Duration{1 * s, 0, 0}, true, "x", -1, 0},
+		"no majority for one":   {[]string{"x", "y", "z"}, []time.Duration{s, s, s}, true, "", 0, 0},
+		"a minority":            {[]string{"x"}, []time.Duration{s}, false, "", 0, 0},
+		"fences are the latest": {[]string{"x\x1f7", "x\x1f9", "x\x1f8"}, []time.Duration{s, s, s}, true, "x", s, 9},
+		"the fence of a loser":  {[]string{"y\x1f9", "x\x1f5", "x\x1f5"}, []time.Duration{s, s, s}, true, "x", s, 5},
+		"what is no lock":       {[]string{long, long}, []time.Duration{0, 0}, true, "", 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+				for i, value := range row.kept {
+					r.nodes[i].Set("a", value, row.ttl[i])
+				}
+				state, err := r.Inspect(t.Context(), "a")
+				require.NoError(t, err)
+				require.Equal(t, "Locked", state.Locked, row.locked)
+				require.Equal(t, "Token", state.Token, row.token)
+				require.Equal(t, "Fence", state.Fence, row.fence)
+				require.Equal(t, "Remaining", max(state.Remaining, -1), row.left)
+			})
+		})
+	}
+}
+
+// Without a quorum, Inspect returns the replies that it has together with ErrNoQuorum.
+func TestInspect_NoQuorum(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setKeys(0, 0, 0)
+		r.nodes[0].Kill()
+		if state, err := r.Inspect(t.Context(), "a"); state.Token != "mine" || state.Nodes[0].Err == nil || err != nil {
+			t.Errorf("Inspect with a dead minority = %+v, %v; want the token and the error of node 0", state, err)
+		}
+		r.nodes[1].Kill()
+		state, err := r.Inspect(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "Locked", state.Locked, false)
+		require.Equal(t, "Nodes[2].Token", state.Nodes[2].Token, "mine")
+		require.Equal(t, "Nodes[1] has an error", state.Nodes[1].Err != nil, true)
+	})
+}
+
+// Printing a State escapes unprintable text in every field, exactly once.
+func TestInspect_PrintEscapes(t *testing.T) {
+	for _, raw := range []string{"\x1b", "\n", "\x7f", "\u009b", "\u202e", "\xff"} {
+		text := raw + "[2J and some more text"
+		state := redlock.State{Resource: text, Token: text, Owner: text}
+		state.Nodes = []redlock.NodeState{{Node: text, Token: text, Owner: text, Err: errors.New(text)}}
+		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q"} {
+			if got := fmt.Sprintf(verb, state); strings.Contains(got, raw) || !strings.Contains(got, strconv.Quote(text)) {
+				t.Errorf("%s of %q = %q, want it quoted once", verb, raw, got)
+			}
+		}
+	}
+	if got := fmt.Sprint(redlock.State{Resource: "café 1"}); !strings.HasPrefix(got, "{café 1 ") {
+		t.Errorf("State prints as %s, want printable text unchanged", got)
+	}
+}

@@ -1,0 +1,78 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// callAll calls the methods of m that send requests, and returns their errors by name.
+func callAll(ctx context.Context, m *redlock.Manager) map[string]error {
+	_, tried := m.TryLock(ctx, "a")
+	_, waited := m.Lock(ctx, "a")
+	_, asked := m.IsLocked(ctx, "a")
+	_, inspected := m.Inspect(ctx, "a")
+	_, resumed := m.Resume(ctx, "a", "mine")
+	_, dropped := m.ForceUnlockAll(ctx, "a")
+	return map[string]error{
+		"TryLock": tried, "Lock": waited, "IsLocked": asked, "Inspect": inspected, "Resume": resumed,
+		"ForceUnlockAll": dropped, "ForceUnlock": m.ForceUnlock(ctx, "a"), "Ping": m.Ping(ctx),
+		"Do": m.Do(ctx, "a", func(context.Context, *redlock.Lock) error { return nil }),
+	}
+}
+
+// allCalls are the calls that need a quorum. The lock is held by the rig's manager.
+var allCalls = map[string]func(*rig, *redlock.Lock) error{
+	"TryLock":     func(r *rig, _ *redlock.Lock) error { _, err := r.TryLock(r.t.Context(), "b"); return err },
+	"Do":          func(r *rig, _ *redlock.Lock) error { return r.Do(r.t.Context(), "b", noWork) },
+	"Extend":      func(r *rig, l *redlock.Lock) error { return l.Extend(r.t.Context(), 0) },
+	"Unlock":      func(r *rig, l *redlock.Lock) error { return l.Unlock(r.t.Context()) },
+	"IsLocked":    func(r *rig, _ *redlock.Lock) error { _, err := r.IsLocked(r.t.Context(), "a"); return err },
+	"Inspect":     func(r *rig, _ *redlock.Lock) error { _, err := r.Inspect(r.t.Context(), "a"); return err },
+	"ForceUnlock": func(r *rig, _ *redlock.Lock) error { return r.ForceUnlock(r.t.Context(), "a") },
+	"Ping":        func(r *rig, _ *redlock.Lock) error { return r.Ping(r.t.Context()) },
+}
+
+// Every call rejects a resource that cannot be a key before it connects.
+func TestManager_InvalidResource(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		for _, resource := range []string{"", strings.Repeat("x", 1025), "redlock:{x}"} {
+			_, tried := r.TryLock(t.Context(), resource)
+			_, asked := r.IsLocked(t.Context(), resource)
+			_, inspected := r.Inspect(t.Context(), resource)
+			_, resumed := r.Resume(t.Context(), resource, "mine")
+			for _, err := range []error{tried, asked, inspected, resumed, r.ForceUnlock(t.Context(), resource)} {
+				requirelock.ConfigError(t, err, "resource")
+			}
+		}
+		require.Equal(t, "connections", len(r.nodes[0].Conns()), 0)
+		r.mustLock(r.Manager, strings.Repeat("x", 1024))
+	})
+}
+
+// Every call returns the error of a context that is done, together with the outcome if there is one.
+func TestManager_CanceledContext(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setKeys(0, 0, 0)
+		for name, err := range callAll(canceledContext(t), r.Manager) {
+			if !errors.Is(err, context.Canceled) || errors.Is(err, redlock.ErrTaken) || errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("%s = %v, want Canceled and no outcome", name, err)
+			}
+		}
+		start := time.Now()
+		_, err := r.Lock(withTimeout(t, time.Second), "a")
+		took := time.Since(start)
+		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrTaken)
+		require.Equal(t, "elapsed time", took, time.Second)
+		each(r.nodes, (*fakeredis.Node).Pause)
+		_, err = r.TryLock(withTimeout(t, 10*time.Millisecond), "b")
+		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrNoQuorum)
+	})
+}

@@ -1,0 +1,83 @@
+package redlock_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// The defaults are the documented ones.
+func TestNew_Defaults(t *testing.T) {
+	host, _ := os.Hostname()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
+		require.Equal(t, "Remaining", lock.Remaining(), 9898*time.Millisecond)
+		state, err := r.Inspect(t.Context(), "a")
+		if want := fmt.Sprintf("%s:%d", host, os.Getpid()); err != nil || state.Owner != want {
+			t.Errorf("owner: got %q, want %q; %v", state.Owner, want, err)
+		}
+	})
+	m, err := redlock.New(redlock.Config{})
+	require.NoError(t, err)
+	require.Equal(t, "manager without nodes", fmt.Sprint(m), "redlock.Manager{localhost:6379}")
+}
+
+// New accepts each setting up to its bound.
+func TestNew_Bounds(t *testing.T) {
+	for _, cfg := range []redlock.Config{
+		{TTL: 2*time.Millisecond + 1}, // rounded up
+		{Margin: 9898*time.Millisecond - 1}, {RenewInterval: 4949 * time.Millisecond}, {DriftFactor: 0.9},
+		{RetryDelayMin: 300 * time.Millisecond}, {RetryDelayMax: 100 * time.Millisecond}, // the defaults of the other
+		{Owner: strings.Repeat("x", 256)}, {KeyPrefix: "redlock:"},
+	} {
+		if _, err := redlock.New(cfg); err != nil {
+			t.Errorf("New(%v) = %v, want nil", cfg, err)
+		}
+	}
+}
+
+// New warns about an even number of nodes.
+func TestNew_EvenNodes(t *testing.T) {
+	for n := 1; n <= 5; n++ {
+		var log strings.Builder
+		nodes := []redlock.Node{{Host: "a"}, {Host: "b"}, {Host: "c"}, {Host: "d"}, {Host: "e"}}[:n]
+		_, err := redlock.New(redlock.Config{Nodes: nodes}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		if err != nil || strings.Contains(log.String(), "odd number") != (n%2 == 0) {
+			t.Errorf("New with %d nodes = %v and logged %q, want a warning only for an even number", n, err, &log)
+		}
+	}
+}
+
+// Settings that cannot work on a cluster are rejected with the reason.
+func TestNew_InvalidCluster(t *testing.T) {
+	for input, cause := range map[string]string{
+		`"redis+cluster://:hush@a/1"`:                   "only database",
+		`"redis+cluster://a?master=m"`:                  "its own failover",
+		`{"cluster":true,"sentinels":["a"]}`:            "its own failover",
+		`"redis+cluster://a?cluster=false"`:             "cannot be false",
+		`"unix:///a?cluster=true"`:                      "over TCP",
+		`{"cluster":true}`:                              "at least one seed",
+		`{"cluster":["a"],"host":"b"}`:                  "add the address",
+		`{"cluster":"hush"}`:                            "list of seed",
+		`{"cluster":["redis://:hush@a"]}`:               "cluster[0]: invalid address",
+		`"redis+cluster://a,b,redis+cluster://c,B"`:     "one vote",
+		`"redis+cluster://a,b redis://b"`:               "one vote",
+		`["redis://:hush@a,redis+cluster://:hush@b"]`:   "several nodes",
+		`"redis+cluster://a", "restart_guard": "1m30s"`: "move between shards",
+	} {
+		var cfg redlock.Config
+		err := json.Unmarshal([]byte(`{"nodes":`+input+`}`), &cfg)
+		if err == nil {
+			_, err = redlock.New(cfg)
+		}
+		requireConfigCause(t, input, err, cause)
+	}
+}

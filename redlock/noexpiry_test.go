@@ -1,0 +1,279 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// requireNoExpiry requires that the accessors of lock describe a lock without expiry.
+func requireNoExpiry(t *testing.T, lock *redlock.Lock) {
+	t.Helper()
+	require.Equal(t, "TTL", lock.TTL(), 0)
+	require.Equal(t, "Until", lock.Until(), time.Time{})
+	require.Equal(t, "Remaining", lock.Remaining(), math.MaxInt64)
+}
+
+// resetAt resets the connection of a node's k-th script from now on, before or after executing it.
+func resetAt(node *fakeredis.Node, k int, executed bool) (happened func() bool) {
+	var scripts atomic.Int64
+	node.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+		reset := (c.Name == "EVAL" || c.Name == "EVALSHA") && int(scripts.Add(1)) == k
+		return fakeredis.Action{Cut: reset && !executed, CutReply: reset && executed}
+	})
+	return func() bool { return int(scripts.Load()) >= k }
+}
+
+// firstScript applies an action to the next script that a node receives.
+func firstScript(node *fakeredis.Node, action fakeredis.Action) {
+	var seen atomic.Bool
+	node.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+		if c.Name == "EVALSHA" && !seen.Swap(true) {
+			return action
+		}
+		return fakeredis.Action{}
+	})
+}
+
+// No single reset leaves a key without expiry, also if NodeTimeout disables retries.
+func TestNoExpiry_ConnectionReset(t *testing.T) {
+	const scripts = 4 // acquire, persist, retire and release
+	for k := 1; k <= scripts; k++ {
+		for _, executed := range []bool{false, true} {
+			test := func(t *testing.T, r *rig) {
+				r.mustUnlock(r.mustLock(r.Manager, "a"))
+				happened := resetAt(r.nodes[0], k, executed)
+				ran := false
+				_ = r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
+					ran = true
+					return nil
+				}, jobToken, redlock.WithNoExpiry())
+				if !happened() {
+					t.Fatal("no connection was reset")
+				}
+				advance(time.Second)
+				if r.nodes[0].Exists("a") && (ran || r.nodes[0].PTTL("a") <= 0) {
+					t.Errorf("the key is left with the TTL %v", r.nodes[0].PTTL("a"))
+				}
+				advance(10 * time.Second) // the key of an acquire without a reply expires
+			}
+			t.Run(fmt.Sprint(k, "/", executed), func(t *testing.T) {
+				onBothTransports(t, 1, test)
+				bubble(t, 1, shortTimeout, test)
+			})
+		}
+	}
+}
+
+// An outage that begins when a new lock's expiry is removed leaves no permanent key.
+func TestNoExpiry_Outage(t *testing.T) {
+	for name, fault := range map[string]func(n *fakeredis.Node) (heal func()){
+		"lost replies": func(n *fakeredis.Node) func() { n.DropReplies(true); return func() { n.DropReplies(false) } },
+		"stall":        func(n *fakeredis.Node) func() { n.Stall(true); return func() { n.Stall(false) } },
+		"restart":      func(n *fakeredis.Node) func() { n.Kill(); return n.Start },
+	} {
+		for _, outage := range []time.Duration{time.Second, 3 * time.Second} {
+			t.Run(fmt.Sprint(name, "/", outage), func(t *testing.T) {
+				onBothTransports(t, 1, func(t *testing.T, r *rig) {
+					n := r.nodes[0]
+					r.connect()
+					n.SetDelay(0, 10*time.Millisecond)
+					var faults sync.WaitGroup
+					faults.Go(func() {
+						for n.PTTL("a") != -1 {
+							sleep(time.Millisecond)
+						}
+						heal := fault(n)
+						sleep(outage)
+						heal()
+					})
+					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, permanentJob...)
+					faults.Wait()
+					advance(20 * time.Second)
+					if n.Exists("a") {
+						t.Errorf("Do = %v, and the key remains with the TTL %v", err, n.PTTL("a"))
+					}
+				})
+			})
+		}
+	}
+}
+
+// A call that is canceled while a distant server removes the expiry leaves no key.
+func TestNoExpiry_CanceledAcquire(t *testing.T) {
+	for _, delay := range []time.Duration{time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+				r.connect()
+				r.nodes[0].SetDelay(0, delay)
+				if _, err := r.TryLock(withTimeout(t, delay*3/2), "a", permanentJob...); err == nil || r.nodes[0].PTTL("a") > 0 {
+					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
+				}
+				advance(time.Second)
+				r.requireKeys("a", 0)
+			})
+		})
+	}
+}
+
+// The repeated release of a lock without expiry never deletes the key of the token's next user.
+func TestNoExpiry_SparesNextUser(t *testing.T) {
+	for k := 1; k <= 3; k++ {
+		t.Run(fmt.Sprint(k), func(t *testing.T) {
+			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+				host := r.net.NewHost()
+				host.Path(r.nodes[0]).SetDelay(50*time.Millisecond, 50*time.Millisecond)
+				m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: host.DialContext}}})
+				lock := r.mustLock(m, "a", jobToken, redlock.WithNoExpiry())
+				resetAt(r.nodes[0], k, true)
+				released := make(chan error, 1)
+				go func() { released <- lock.Unlock(t.Context()) }()
+				for r.nodes[0].Exists("a") {
+					sleep(time.Millisecond)
+				}
+				r.nodes[0].Set("a", "job", 0)
+				require.NoError(t, <-released)
+				advance(time.Minute)
+				r.requireKeys("a", 1)
+			})
+		})
+	}
+}
+
+// The retries of a failed Unlock stop when the manager takes the lock over, and so spare its next user.
+func TestNoExpiry_Takeover(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
+		firstScript(r.nodes[0], fakeredis.Action{Reply: "-BUSY Redis is busy running a script\r\n"})
+		if first.Unlock(t.Context()) == nil {
+			t.Fatal("setup: Unlock succeeded")
+		}
+		r.mustUnlock(r.mustLock(r.Manager, "a", permanentJob...))
+		next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
+		advance(time.Second)
+		r.mustUnlock(next)
+	})
+}
+
+// The token's next user is kept out while a delayed release may still reach its key.
+func TestNoExpiry_DelayedRelease(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
+		firstScript(r.nodes[0], fakeredis.Action{Delay: 2500 * time.Millisecond})
+		_ = first.Unlock(t.Context())
+		next := <-r.lockAsync(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
+		advance(20 * time.Second)
+		r.mustUnlock(next)
+	})
+}
+
+// Successive uses of a token do not leave keys without expiry that add up to a majority.
+func TestNoExpiry_Leftovers(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
+		r.nodes[0].Kill()
+		advance(time.Second)
+		r.mustUnlock(first)
+		second := r.mustLock(r.Manager, "a", permanentJob...)
+		r.nodes[1].Kill()
+		advance(time.Second)
+		if second.Unlock(t.Context()) == nil {
+			t.Error("Unlock succeeded although two nodes have the key")
+		}
+		r.nodes[0].Start()
+		r.nodes[1].Start()
+		advance(10 * time.Second)
+		r.requireKeys("a", 0)
+	})
+}
+
+// A lock without expiry ends up without a TTL on every node, cannot be extended, and is released by
+// Unlock.
+func TestNoExpiry_Persisted(t *testing.T) {
+	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[3].Set("a", "thief", time.Second)
+		r.nodes[4].SetDelay(50*time.Millisecond, 0)
+		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
+		requireNoExpiry(t, lock)
+		advance(2 * time.Minute)
+		for i, node := range r.nodes {
+			require.Equal(t, fmt.Sprint("PTTL on node ", i), node.PTTL("a"), -1)
+		}
+		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrNoExpiry)
+		require.Equal(t, "Valid", lock.Valid(), true)
+		r.mustUnlock(lock)
+		advance(time.Second)
+		r.requireKeys("a", 0)
+	})
+}
+
+// If no majority removes the expiry, the acquire fails and its keys are released.
+func TestNoExpiry_PersistDenied(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		each(r.nodes[:2], func(node *fakeredis.Node) { node.Deny("persist") })
+		_, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry())
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
+	})
+}
+
+// A key without expiry is released however long its node is down.
+func TestNoExpiry_LongOutage(t *testing.T) {
+	forEachCase(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
+		"a token of its own": {redlock.WithNoExpiry()}, "a given token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
+	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		lock := r.mustLock(r.Manager, "a", opts...)
+		advance(time.Second) // every node keeps it without expiry when it was confirmed
+		r.nodes[0].Kill()
+		advance(time.Second) // the release cannot even be sent
+		r.mustUnlock(lock)
+		advance(5 * time.Minute)
+		r.requireKeys("a", 1)
+		r.nodes[0].Start()
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
+	})
+}
+
+// A lock without expiry also works through go-redis clients.
+func TestNoExpiry_Client(t *testing.T) {
+	onClients(t, 3, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
+		advance(time.Minute)
+		each(r.nodes, func(node *fakeredis.Node) {
+			require.Equal(t, "PTTL", node.PTTL("a"), -1)
+			require.NoError(t, lock.Err())
+		})
+		r.mustUnlock(lock)
+		r.requireKeys("a", 0)
+	})
+}
+
+// A key without expiry from an earlier use of a token is released however late its node accepts the
+// release.
+func TestNoExpiry_EarlierUseOfToken(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		refuse := func(line string) {
+			r.nodes[2].FailWith("set", line)
+			r.nodes[2].FailWith("del", line)
+		}
+		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithNoExpiry())
+		refuse("LOADING Redis is loading the dataset in memory")
+		r.mustUnlock(first)
+		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)))
+		advance(10 * time.Second)
+		refuse("")
+		advance(cleanupTime)
+		r.requireKeys("a", 0)
+	})
+}

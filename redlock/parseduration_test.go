@@ -1,0 +1,72 @@
+package redlock_test
+
+import (
+	"fmt"
+	"math"
+	"net/url"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// durationReaders are the places that take a duration.
+var durationReaders = map[string]func(string) (time.Duration, error){
+	"ParseDuration": redlock.ParseDuration,
+	"file": func(text string) (time.Duration, error) {
+		var cfg redlock.Config
+		err := cfg.UnmarshalJSON(fmt.Appendf(nil, `{"ttl": %q}`, text))
+		return cfg.TTL, err
+	},
+	"timeout":      durationParameter("timeout"),
+	"dial_timeout": durationParameter("dial_timeout"),
+}
+
+func durationParameter(key string) func(string) (time.Duration, error) {
+	return func(text string) (time.Duration, error) {
+		n, err := redlock.ParseNode("redis://h?" + key + "=" + url.QueryEscape(text))
+		return n.ConnectTimeout, err
+	}
+}
+
+// A duration means the same everywhere.
+func TestParseDuration_Valid(t *testing.T) {
+	for want, texts := range map[time.Duration][]string{
+		time.Microsecond:       {"1us", "1µs", "1μs", "1000ns"},
+		500 * time.Millisecond: {"0.5", ".5", "+.5s", "500ms", "500MS", "500 milliseconds"},
+		30 * time.Second:       {"30", "30.", "30S", " 30 sec ", "'30s'", "30\u00a0Seconds", "15s15s"},
+		5 * time.Minute:        {"5min", "5 MINS", "4M60S"},
+		90 * time.Minute:       {"1h30m", "1h 30m", "1H30M", "1.5hr", "1 hour 30 minutes"},
+		36 * time.Hour:         {"1.5d", "1D 12H", "1 day 12 hours"},
+		7 * 24 * time.Hour:     {"1w", "7 days"},
+		math.MaxInt64:          {time.Duration(math.MaxInt64).String()},
+	} {
+		for _, text := range texts {
+			for name, read := range durationReaders {
+				if got, err := read(text); got != want || err != nil {
+					t.Errorf("%s: %q is %v, %v; want %v", name, text, got, err, want)
+				}
+			}
+		}
+	}
+}
+
+// Ambiguous text is rejected everywhere, with the cause.
+func TestParseDuration_Invalid(t *testing.T) {
+	for cause, texts := range map[string][]string{
+		"no unit":        {"1 5s", "1m30", "1 000ms", "1.5.5s", "1 5"},
+		"months":         {"1M", "1M 2d", "1mo", "2 years"},
+		"comma":          {"1,5s", "1,000ms"},
+		"colon":          {"1:30"},
+		"unknown unit":   {"5hush", "1e3s"},
+		"out of range":   {"99999999999s", "106752d", "15251w", "15000w 15000w", "9223372036854775807ns1ns"},
+		"not a duration": {"NaN", "Inf", "s", "1 m s", "1h-5m", "--5s", "hush"},
+	} {
+		for _, text := range texts {
+			for name, read := range durationReaders {
+				_, err := read(text)
+				requireConfigCause(t, name+": "+text, err, cause)
+			}
+		}
+	}
+}

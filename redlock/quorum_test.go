@@ -1,0 +1,84 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// A dead or silent minority delays no call.
+func TestQuorum_FailedMinority(t *testing.T) {
+	forEachCase(t, 5, redlock.Config{}, map[string]func(*fakeredis.Node){
+		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
+		"cut off": func(node *fakeredis.Node) { node.Blackhole(true) },
+	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
+		r.connect()
+		each(r.nodes[:2], fault)
+		start := time.Now()
+		for range 20 {
+			lock := r.mustLock(r.Manager, "a")
+			require.NoError(t, lock.Extend(t.Context(), 0))
+			requirelock.Locked(t, r.Manager, "a", true)
+			r.mustUnlock(lock)
+		}
+		require.Equal(t, "elapsed time", time.Since(start), 0)
+	})
+}
+
+// Without a majority, every call fails within NodeTimeout and names the failed nodes.
+func TestQuorum_FailedMajority(t *testing.T) {
+	bubble(t, 5, redlock.Config{NodeTimeout: 100 * time.Millisecond}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "held")
+		each(r.nodes[:3], (*fakeredis.Node).Pause)
+		for _, c := range []struct {
+			name string
+			call func() error
+		}{
+			{"TryLock", func() error { _, err := r.TryLock(t.Context(), "a"); return err }},
+			{"Extend", func() error { return lock.Extend(t.Context(), 0) }},
+			{"IsLocked", func() error { _, err := r.IsLocked(t.Context(), "held"); return err }},
+			{"IsHeld", func() error { _, err := lock.IsHeld(t.Context()); return err }},
+			{"Unlock", func() error { return lock.Unlock(t.Context()) }},
+		} {
+			start := time.Now()
+			err := c.call()
+			if !errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s = %v, want ErrNoQuorum and no context error", c.name, err)
+			}
+			require.Between(t, "duration of "+c.name, time.Since(start), 0, 100*time.Millisecond)
+			var votes *redlock.QuorumError
+			if !errors.As(err, &votes) || votes.Failed != 3 || votes.Total != 5 || strings.Count(err.Error(), ":6379") != 3 {
+				t.Errorf("%s = %v, want a QuorumError that names 3 failed nodes of 5", c.name, err)
+			}
+		}
+	})
+}
+
+// Without a majority, every call fails within the majority wait plus ConnectTimeout.
+func TestQuorum_DefaultTimeout(t *testing.T) {
+	forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
+		lock := r.mustLock(r.Manager, "a")
+		each(r.nodes[:2], (*fakeredis.Node).Pause)
+		start := time.Now()
+		require.ErrorIs(t, call(r, lock), redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
+	})
+}
+
+// An explicit NodeTimeout bounds the whole round, including connecting.
+func TestQuorum_NodeTimeout(t *testing.T) {
+	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
+		r.setRoundTrip(200 * time.Millisecond)
+		start := time.Now()
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Equal(t, "elapsed time", time.Since(start), shortTimeout.NodeTimeout)
+	})
+}

@@ -1,0 +1,254 @@
+package redlock_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+var renewedLocks = map[string][]redlock.LockOption{
+	"plain":     {redlock.WithAutoRenew()},
+	"fenced":    {redlock.WithAutoRenew(), redlock.WithFence()},
+	"token":     {redlock.WithAutoRenew(), redlock.WithToken("job")},
+	"no expiry": {redlock.WithNoExpiry()},
+}
+
+// A failed renewal is retried until the lock expires.
+func TestRenew_RetriesUntilExpiry(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		advance(10 * time.Second)
+		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
+		advance(lock.Remaining() - 200*time.Millisecond)
+		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "") })
+		advance(200 * time.Millisecond)
+		require.NoError(t, lock.Err())
+		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
+		until := lock.Until()
+		<-lock.Done()
+		require.Equal(t, "delay of Done after Until", time.Since(until), 0)
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
+	})
+}
+
+// A renewed lock survives an outage of the majority that lasts a third of its TTL.
+func TestRenew_MajorityOutage(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]func(*fakeredis.Node){
+		"killed": (*fakeredis.Node).Kill, "stopped": (*fakeredis.Node).Pause,
+		"cut off": func(node *fakeredis.Node) { node.Blackhole(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			const ttl = 9 * time.Second
+			for phase := range time.Duration(5) { // of the outage, in the time between two renewals
+				bubble(t, 3, redlock.Config{TTL: ttl}, func(t *testing.T, r *rig) {
+					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+					advance(2*ttl + phase*ttl/15)
+					each(r.nodes[1:], fault)
+					advance(ttl / 3)
+					r.clearFaults(1)
+					r.clearFaults(2)
+					advance(2 * ttl)
+					if err := lock.Err(); err != nil {
+						t.Errorf("phase %d: Err = %v, want nil", phase, err)
+					}
+				})
+			}
+		})
+	}
+}
+
+// Renewed locks need no goroutine each, and their renewals are spread over time.
+func TestRenew_ManyLocks(t *testing.T) {
+	bubble(t, 1, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig) {
+		r.mustLock(r.Manager, "first", redlock.WithAutoRenew())
+		before := runtime.NumGoroutine()
+		const locks = 300
+		for i := range locks {
+			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithAutoRenew())
+		}
+		if more := runtime.NumGoroutine() - before; more > 0 {
+			t.Errorf("%d locks added %d goroutines, want none", locks, more)
+		}
+		advance(15 * time.Second)
+		for range 10 {
+			begun := r.commandCount()
+			advance(time.Second)
+			require.Between(t, "renewals in one second", r.commandCount()-begun, 0, 3*locks/10)
+		}
+		require.Equal(t, "len(Held)", len(r.Held()), locks+1)
+	})
+}
+
+// A holder learns of its loss before another one acquires the lock. Renewal is blocked at a random
+// moment, and the nodes' clocks run fast by almost as much as DriftFactor allows.
+func TestRenew_LossBeforeNextHolder(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	cfg := redlock.Config{TTL: 300 * ms, RetryDelayMin: 4 * ms, RetryDelayMax: 8 * ms}
+	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
+		first := r.newManager(cfg)
+		type blockade struct {
+			token string
+			ends  chan struct{}
+		}
+		var blocked atomic.Pointer[blockade]
+		for _, node := range r.nodes {
+			node.SetClockRate(1.009)
+			node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+				if b := blocked.Load(); b != nil && slices.Contains(c.Args, b.token) {
+					a.Until = b.ends
+				}
+				return a
+			})
+		}
+		for range *rounds {
+			held := r.mustLock(first, "a", redlock.WithAutoRenew())
+			advance(rand.N(300 * time.Millisecond))
+			block := &blockade{held.Token(), make(chan struct{})}
+			blocked.Store(block)
+			next := <-r.lockAsync(r.Manager, "a")
+			select {
+			case <-held.Done():
+			default:
+				t.Error("Done is open, and another one holds the lock")
+			}
+			if held.Valid() {
+				t.Errorf("it is valid for %v more, and another one holds the lock", held.Remaining())
+			}
+			blocked.Store(nil)
+			close(block.ends)
+			require.NoError(t, next.Unlock(t.Context()))
+		}
+	})
+}
+
+// A renewed lock with a short TTL survives the silent loss of its connection.
+func TestRenew_DeadConnection(t *testing.T) {
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
+		sleep(1100 * time.Millisecond)
+		r.dropConnections()
+		sleep(20 * time.Second)
+		require.NoError(t, l.Err())
+	})
+}
+
+// The next renewal restores the key on a node that restarted empty, unless a majority has lost it.
+func TestRenew_RestoresKey(t *testing.T) {
+	for name, opt := range map[string]redlock.LockOption{
+		"renewed": redlock.WithAutoRenew(), "no expiry": redlock.WithNoExpiry(),
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 5, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
+				lock := r.mustLock(r.Manager, "a", opt)
+				for i, node := range r.nodes { // one after the other, all of them
+					node.Kill()
+					advance(5 * time.Second)
+					node.StartEmpty()
+					advance(3 * time.Second)
+					require.Equal(t, fmt.Sprint("value on node ", i), node.Get("a"), lock.Token())
+					require.Equal(t, "key has no expiry", node.PTTL("a") == -1, name == "no expiry")
+				}
+				each(r.nodes[:3], (*fakeredis.Node).FlushAll)
+				advance(2 * time.Second)
+				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
+			})
+		})
+	}
+}
+
+// Frequent calls of IsHeld do not postpone the renewal that repairs a lock.
+func TestRenew_NotDelayedByIsHeld(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
+		r.nodes[0].FlushAll()
+		for range 100 {
+			requirelock.Held(t, lock)
+			advance(time.Second)
+		}
+		r.requireKeys("a", 3)
+	})
+}
+
+// A node that missed the acquire and later replied with errors gets the key from a renewal.
+func TestRenew_AfterErrorReplies(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		away := r.nodes[2]
+		away.OnCommand(when("SET", fakeredis.Action{Drop: true}))
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		away.Kill()
+		away.OnCommand(nil)
+		advance(2 * lock.TTL())
+		away.FailWith("evalsha", "LOADING Redis is loading the dataset in memory")
+		away.StartEmpty()
+		advance(cleanupTime)
+		away.FailWith("evalsha", "")
+		advance(lock.TTL())
+		r.requireKeys("a", 3)
+	})
+}
+
+// A key that a renewal repairs lasts as long as the lock, even if that is longer than the lock's TTL.
+// Two nodes lose the key, one long after the other.
+func TestRenew_RepairLastsAsLong(t *testing.T) {
+	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
+		other := r.newManager(redlock.Config{})
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		require.NoError(t, lock.ExtendBy(t.Context(), time.Hour))
+		r.nodes[2].FlushAll()
+		advance(time.Minute + time.Second) // it is confirmed once a minute
+		if left, want := r.nodes[2].PTTL("a"), lock.Remaining(); left < want || left > want+time.Minute {
+			t.Errorf("the node keeps it for %v, and it is trusted for %v", left, want)
+		}
+		advance(20 * time.Second)
+		r.nodes[1].FlushAll()
+		requirelock.Taken(t, other, "a")
+	})
+}
+
+// A renewed lock survives a node that fails before the lock has spread.
+func TestRenew_BareMajority(t *testing.T) {
+	forEachCase(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		lock := r.lockOnBareMajority(opts...)
+		r.nodes[0].Kill()
+		r.nodes[0].FlushAll()
+		advance(time.Minute)
+		r.requireKeys("a", 4)
+		r.mustUnlock(lock)
+	})
+}
+
+// A renewed lock spreads to all nodes long before its first regular renewal.
+func TestRenew_AfterContention(t *testing.T) {
+	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		r.lockOnBareMajority(opts...)
+		advance(100 * time.Millisecond)
+		r.requireKeys("a", 5)
+	})
+}
+
+// A renewed lock survives a rolling restart between two renewals, which no command of its own notices.
+func TestRenew_RollingRestart(t *testing.T) {
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
+		for _, n := range r.nodes {
+			n.Kill()
+			advance(100 * time.Millisecond)
+			n.StartEmpty()
+			advance(2 * time.Second)
+			r.requireKeys("a", 3)
+		}
+		r.mustUnlock(lock)
+	})
+}

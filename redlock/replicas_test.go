@@ -1,0 +1,75 @@
+package redlock_test
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+var oneReplica = redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 1}}}
+
+// tryLockMany calls TryLock concurrently for n resources.
+func tryLockMany(r *rig, n int) []error {
+	errs := make([]error, n)
+	var callers sync.WaitGroup
+	for i := range n {
+		callers.Go(func() { _, errs[i] = r.TryLock(r.t.Context(), fmt.Sprint(i)) })
+	}
+	callers.Wait()
+	return errs
+}
+
+// An acquire, an extension and Resume count only once all replicas have acknowledged them.
+func TestReplicas_Acknowledged(t *testing.T) {
+	bubble(t, 1, redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}}, func(t *testing.T, r *rig) {
+		node, again := r.nodes[0], r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}})
+		node.SetReplicas(2, 0)
+		lock := r.mustLock(r.Manager, "a")
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		node.SetReplicas(1, 0)
+		_, resumed := again.Resume(t.Context(), "a", lock.Token())
+		_, tried := r.TryLock(t.Context(), "b")
+		for _, err := range []error{lock.Extend(t.Context(), 0), resumed, tried} {
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		}
+		advance(time.Second)
+		r.requireKeys("b", 0)
+		node.SetReplicas(2, 0)
+		_, err := again.Resume(t.Context(), "a", lock.Token())
+		require.NoError(t, err)
+		for _, c := range node.Commands() {
+			if c.Name == "WAIT" && c.Args[1] == "0" {
+				t.Error("a timeout of 0 blocks the connection for ever")
+			}
+		}
+	})
+}
+
+// Concurrent writes share a WAIT, and a dead replica builds no backlog.
+func TestReplicas_SharedWait(t *testing.T) {
+	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
+		r.connect()
+		for _, err := range tryLockMany(r, 256) {
+			require.ErrorContains(t, err, "replicas did not acknowledge")
+		}
+		r.nodes[0].SetReplicas(1, 3*time.Millisecond)
+		start := time.Now()
+		require.NoError(t, errors.Join(tryLockMany(r, 256)...))
+		require.Between(t, "elapsed time", time.Since(start), 0, 6*time.Millisecond)
+		require.Between(t, "WAIT commands", countCommands(r.nodes[0], "WAIT"), 1, 4)
+	})
+}
+
+// The error of WAIT itself is reported.
+func TestReplicas_WaitError(t *testing.T) {
+	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
+		r.nodes[0].Deny("wait")
+		_, err := r.TryLock(t.Context(), "a")
+		require.ErrorContains(t, err, "WAIT: NOPERM")
+	})
+}

@@ -1,0 +1,164 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// Unlock reports whether the lock was held, released, lost or expired, and deletes only its own keys.
+func TestUnlock_Result(t *testing.T) {
+	bubble(t, 5, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "one gone")
+		r.nodes[0].FlushAll()
+		r.mustUnlock(lock) // nothing to delete on one node is not "not held"
+		each(r.nodes, (*fakeredis.Node).Pause)
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrReleased, redlock.ErrNotHeld)
+		each(r.nodes, (*fakeredis.Node).Resume)
+
+		lock = r.mustLock(r.Manager, "stolen")
+		each(r.nodes[:3], func(node *fakeredis.Node) { node.Set("stolen", "thief", 0) })
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
+		synctest.Wait()
+		require.Equal(t, "GET stolen on node 0", r.nodes[0].Get("stolen"), "thief")
+		require.Equal(t, "EXISTS stolen on node 4", r.nodes[4].Exists("stolen"), false)
+
+		lock = r.mustLock(r.Manager, "expired")
+		advance(time.Until(lock.Until()))
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrExpired, redlock.ErrNotHeld)
+	})
+}
+
+// An Unlock that fails without a quorum ends the lock and can be retried.
+func TestUnlock_RetryAfterNoQuorum(t *testing.T) {
+	forEachCase(t, 3, redlock.Config{TTL: time.Minute}, map[string]func(*fakeredis.Node){
+		"the nodes are silent":     (*fakeredis.Node).Pause,
+		"their answers were lost":  func(node *fakeredis.Node) { node.DropReplies(true) },
+		"they cannot be connected": (*fakeredis.Node).Kill,
+	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
+		lock := r.mustLock(r.Manager, "a")
+		each(r.nodes[:2], fault)
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
+		require.Equal(t, "Valid", lock.Valid(), false)
+		r.clearFaults(0)
+		r.clearFaults(1)
+		advance(5 * time.Second)
+		r.mustUnlock(lock)
+		r.requireKeys("a", 0)
+	})
+}
+
+// Unlock releases the lock although its context is canceled, and then waits for at most NodeTimeout.
+func TestUnlock_CanceledContext(t *testing.T) {
+	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
+		ended := canceledContext(t)
+		require.NoError(t, r.mustLock(r.Manager, "a").Unlock(ended))
+		synctest.Wait()
+		r.requireKeys("a", 0)
+		lock := r.mustLock(r.Manager, "b")
+		each(r.nodes, (*fakeredis.Node).Pause)
+		start := time.Now()
+		require.ErrorIs(t, lock.Unlock(ended), redlock.ErrNoQuorum, context.Canceled)
+		require.Equal(t, "elapsed time", time.Since(start), 250*time.Millisecond)
+	})
+}
+
+// Unlock ends the lock before it sends a request. Concurrent calls wait for its result, and only one
+// succeeds.
+func TestUnlock_Concurrent(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		lock := r.mustLock(r.Manager, "a")
+		ended := make(chan error, 5)
+		for range 5 {
+			go func() { ended <- lock.Unlock(t.Context()) }()
+		}
+		synctest.Wait()
+		requirelock.Ended(t, lock, redlock.ErrReleased)
+		require.Equal(t, "calls that returned before the nodes replied", len(ended), 0)
+		r.requireKeys("a", 3)
+		succeeded := 0
+		for range 5 {
+			if err := <-ended; err == nil {
+				succeeded++
+			} else if !errors.Is(err, redlock.ErrReleased) {
+				t.Errorf("Unlock = %v, want nil or ErrReleased", err)
+			}
+		}
+		require.Equal(t, "successful calls of Unlock", succeeded, 1)
+	})
+}
+
+// Unlock also reaches a node that did not reply to the acquire.
+func TestUnlock_SilentNode(t *testing.T) {
+	for _, pause := range []time.Duration{100 * time.Millisecond, 3 * time.Second} { // its connection lives, or not
+		t.Run(pause.String(), func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.connect()
+				r.nodes[2].Pause()
+				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
+				advance(pause)
+				r.mustUnlock(lock)
+				r.nodes[2].Resume()
+				advance(cleanupTime)
+				r.requireKeys("a", 0)
+			})
+		})
+	}
+}
+
+// Unlock ends with its deadline, or with the short wait that a release always gets, however long NodeTimeout is.
+func TestUnlock_LongNodeTimeout(t *testing.T) {
+	forEachCase(t, 3, redlock.Config{NodeTimeout: 5 * time.Second}, map[string][]redlock.LockOption{
+		"plain": nil, "token": {jobToken},
+	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		lock := r.mustLock(r.Manager, "a", opts...)
+		each(r.nodes, (*fakeredis.Node).Pause)
+		for deadline, want := range map[time.Duration]time.Duration{200: 250, 400: 400} {
+			start := time.Now()
+			err := lock.Unlock(withTimeout(t, deadline*time.Millisecond))
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.Between(t, "elapsed time", time.Since(start), 0, (want+1)*time.Millisecond)
+		}
+	})
+}
+
+// Unlock returns within 250ms of its context's deadline.
+func TestUnlock_Deadline(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		l := r.mustLock(r.Manager, "a")
+		r.nodes[0].Pause()
+		s := time.Now()
+		err := l.Unlock(withTimeout(t, 100*time.Millisecond))
+		require.Between(t, "elapsed time", time.Since(s), 0, 350*time.Millisecond)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+	})
+}
+
+// Unlock ends with its context even if it has to wait for room behind thousands of others.
+func TestUnlock_Crowd(t *testing.T) {
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		locks := make([]*redlock.Lock, 5000)
+		for i := range locks {
+			locks[i] = r.mustLock(r.Manager, fmt.Sprint("job", i))
+		}
+		r.nodes[0].Pause()
+		start := time.Now()
+		ctx := withTimeout(t, 200*time.Millisecond)
+		var callers sync.WaitGroup
+		for _, lock := range locks {
+			callers.Go(func() { _ = lock.Unlock(ctx) })
+		}
+		callers.Wait()
+		require.Between(t, "elapsed time", time.Since(start), 0, 450*time.Millisecond)
+	})
+}
