@@ -33,6 +33,8 @@ func (n *Node) answer(s *session, peer *server.Peer, name string, args []string)
 		return n.runOwn(peer, name, args)
 	case "SCRIPT":
 		return loadOwn(peer, args) || n.scriptExists(peer, args)
+	case "ASKING", "READONLY", "CLUSTER":
+		return n.cluster != nil && n.clusterCommand(s, peer, name, args)
 	case "WAIT":
 		n.wait(s, peer, args)
 	default:
@@ -124,18 +126,23 @@ func (n *Node) greet(s *session, peer *server.Peer) {
 	if role == "slave" {
 		role = "replica" // HELLO says so, ROLE does not
 	}
-	greeting := []any{"server", "redis", "version", version, "proto", 2, "id", s.id,
-		"mode", n.mode, "role", role, "modules"}
-	peer.WriteLen(len(greeting) + 1)
-	for _, value := range greeting {
-		switch value := value.(type) {
-		case string:
-			peer.WriteBulk(value)
-		case int:
-			peer.WriteInt(value)
+	writeValue(peer, []any{"server", "redis", "version", version, "proto", 2, "id", s.id,
+		"mode", n.mode, "role", role, "modules", []any{}})
+}
+
+// writeValue writes a string, an int, or a []any of such values.
+func writeValue(peer *server.Peer, value any) {
+	switch value := value.(type) {
+	case string:
+		peer.WriteBulk(value)
+	case int:
+		peer.WriteInt(value)
+	case []any:
+		peer.WriteLen(len(value))
+		for _, item := range value {
+			writeValue(peer, item)
 		}
 	}
-	peer.WriteLen(0)
 }
 
 // wait answers WAIT replicas timeout: it blocks its connection until so many

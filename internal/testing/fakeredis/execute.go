@@ -69,7 +69,7 @@ func (n *Node) intercept(peer *server.Peer, name string, args ...string) bool {
 	s := n.current
 	if s == nil {
 		n.remember(name, args)
-		return name == "PUBLISH" && n.publish(peer, args)
+		return name == "PUBLISH" && n.publish(peer, "message", args)
 	}
 	direct := peer == s.peer
 	if line := n.refusal(s, name, args, direct); line != "" {
@@ -91,7 +91,7 @@ var (
 	always = append([]string{"SELECT", "CLIENT", "INFO", "ROLE", "SUBSCRIBE", "UNSUBSCRIBE", "PUBLISH"}, early...)
 
 	// subscribed are all that a client may send while it has a subscription.
-	subscribed = []string{"SUBSCRIBE", "UNSUBSCRIBE", "PING", "QUIT", "RESET"}
+	subscribed = []string{"SUBSCRIBE", "UNSUBSCRIBE", "SSUBSCRIBE", "SUNSUBSCRIBE", "PING", "QUIT", "RESET"}
 
 	// unserved would block the node's thread, or be answered by miniredis, which
 	// does not know the node's subscribers.
@@ -124,6 +124,11 @@ func (n *Node) refusal(s *session, name string, args []string, direct bool) stri
 	}
 	if line := n.failures["*"]; line != "" && !slices.Contains(always, name) {
 		return line
+	}
+	if direct && n.cluster != nil {
+		if line := n.redirect(s, name, args); line != "" {
+			return line
+		}
 	}
 	if n.readOnly && slices.Contains(writes, name) {
 		return "READONLY You can't write against a read only replica."

@@ -122,6 +122,9 @@ func (n *Node) Subscribers(channel string) int {
 	return len(n.subscribers[channel])
 }
 
+// Address returns the address at which the node was started.
+func (n *Node) Address() string { return n.address }
+
 // RunID returns the run_id.
 func (n *Node) RunID() string {
 	n.mu.Lock()

@@ -62,6 +62,7 @@ type settings struct {
 	role        string
 	readOnly    bool
 	mode        string
+	cluster     *Cluster          // nil unless the node was started as a member
 	users       map[string]string // passwords
 	failures    map[string]string // by command
 	idle        time.Duration
@@ -262,7 +263,8 @@ func (n *Node) SetRole(role string) {
 // SetRole("master") promotes it again.
 func (n *Node) Demote() { n.set(func() { n.role, n.readOnly = "slave", true }) }
 
-// SetMode makes the node "standalone", "sentinel" or "cluster".
+// SetMode makes the node report that it is "standalone", "sentinel" or "cluster". For a
+// cluster with slots and redirects, see [Net.StartCluster].
 func (n *Node) SetMode(mode string) { n.set(func() { n.mode = mode }) }
 
 // SetPassword demands a password of connections from now on. Empty: none.

@@ -18,16 +18,19 @@ type push struct {
 
 // pubsub answers the commands of publish and subscribe. It reports whether this
 // is one: what is wrong with one that is not well-formed, or has no place in a
-// script, miniredis says.
+// script, miniredis says. Sharded channels differ from the others only in the
+// names of their messages.
 func (n *Node) pubsub(s *session, peer *server.Peer, name string, args []string) bool {
 	direct := peer == s.peer
 	switch {
 	case name == "PUBLISH":
-		return n.publish(peer, args)
-	case name == "SUBSCRIBE" && direct && len(args) > 0:
-		n.subscribe(s, args)
-	case name == "UNSUBSCRIBE" && direct:
-		n.unsubscribe(s, args)
+		return n.publish(peer, "message", args)
+	case name == "SPUBLISH":
+		return n.publish(peer, "smessage", args)
+	case (name == "SUBSCRIBE" || name == "SSUBSCRIBE") && direct && len(args) > 0:
+		n.subscribe(s, strings.ToLower(name), args)
+	case (name == "UNSUBSCRIBE" || name == "SUNSUBSCRIBE") && direct:
+		n.unsubscribe(s, strings.ToLower(name), args)
 	case name == "PING" && len(s.channels) > 0 && len(args) < 2:
 		peer.WriteStrings([]string{"pong", strings.Join(args, "")})
 	default:
@@ -36,28 +39,28 @@ func (n *Node) pubsub(s *session, peer *server.Peer, name string, args []string)
 	return true
 }
 
-func (n *Node) subscribe(s *session, channels []string) {
+func (n *Node) subscribe(s *session, kind string, channels []string) {
 	for _, channel := range channels {
 		if !slices.Contains(s.channels, channel) {
 			s.channels = append(s.channels, channel)
 			n.subscribers[channel] = append(n.subscribers[channel], s)
 		}
-		s.acknowledge("subscribe", channel)
+		s.acknowledge(kind, channel)
 	}
 }
 
 // unsubscribe without channels ends all subscriptions. It has an answer also
 // where there is none.
-func (n *Node) unsubscribe(s *session, channels []string) {
+func (n *Node) unsubscribe(s *session, kind string, channels []string) {
 	if len(channels) == 0 {
 		channels = slices.Clone(s.channels)
 	}
 	for _, channel := range channels {
 		n.leave(s, channel)
-		s.acknowledge("unsubscribe", channel)
+		s.acknowledge(kind, channel)
 	}
 	if len(channels) == 0 {
-		s.peer.WriteRaw("*3\r\n$11\r\nunsubscribe\r\n$-1\r\n:0\r\n")
+		s.peer.WriteRaw(fmt.Sprintf("*3\r\n$%d\r\n%s\r\n$-1\r\n:0\r\n", len(kind), kind))
 	}
 }
 
@@ -79,13 +82,13 @@ func (n *Node) leave(s *session, channel string) {
 
 // publish answers PUBLISH channel payload, of a script or of a test too, with
 // the number of receivers.
-func (n *Node) publish(peer *server.Peer, args []string) bool {
+func (n *Node) publish(peer *server.Peer, kind string, args []string) bool {
 	if len(args) != 2 {
 		return false
 	}
 	channel, payload := args[0], args[1]
-	message := fmt.Appendf(nil, "*3\r\n$7\r\nmessage\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n",
-		len(channel), channel, len(payload), payload)
+	message := fmt.Appendf(nil, "*3\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n",
+		len(kind), kind, len(channel), channel, len(payload), payload)
 	for _, s := range n.subscribers[channel] {
 		n.pushes = append(n.pushes, push{s, message})
 	}

@@ -21,6 +21,8 @@ type session struct {
 	down          wire // to the client
 	name          string
 	authenticated bool
+	asking        bool     // the last command was ASKING
+	readOnly      bool     // it has sent READONLY
 	channels      []string // it has subscribed to
 	peer          *server.Peer
 	out           bytes.Buffer // what peer writes

@@ -1,0 +1,391 @@
+package redlock_test
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// slotTag starts the resources of these tests, so that they all share one slot.
+const slotTag = "{b}"
+
+// A clusterRig is an in-memory cluster of three shards, in fake time.
+type clusterRig struct {
+	*fakeredis.Cluster
+	t     *testing.T
+	net   *fakeredis.Net
+	kind  clusterKind
+	seeds []string
+
+	home, other *fakeredis.Shard // initially, home has the slot of slotTag
+}
+
+// A clusterKind is one way to configure a cluster as a node.
+type clusterKind struct {
+	client   bool // the application's ClusterClient
+	readOnly bool // of that client
+	member   bool // the plain address of one member
+	replicas int
+}
+
+var clusterKinds = map[string]clusterKind{
+	"seeds":           {},
+	"seeds-replicas":  {replicas: 1},
+	"member":          {member: true},
+	"client":          {client: true},
+	"client-replicas": {client: true, replicas: 1},
+	"client-readonly": {client: true, readOnly: true},
+}
+
+// onClusters runs f for each kind, in a subtest with its own bubble and cluster.
+func onClusters(t *testing.T, f func(t *testing.T, c *clusterRig)) {
+	t.Helper()
+	for name, kind := range clusterKinds {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { f(t, newClusterRig(t, kind)) })
+		})
+	}
+}
+
+func newClusterRig(t *testing.T, kind clusterKind) *clusterRig {
+	t.Cleanup(func() { sleep(10 * time.Second) }) // go-redis does not wait for its background dials
+	c := &clusterRig{t: t, net: fakeredis.NewNet(), kind: kind}
+	c.Cluster = c.net.StartCluster(t, 3)
+	for _, shard := range c.Shards() {
+		configureShard(shard)
+		c.seeds = append(c.seeds, shard.Master().Address())
+	}
+	c.home = c.Owner(slotTag)
+	c.other = c.Shards()[2]
+	return c
+}
+
+func configureShard(shard *fakeredis.Shard) {
+	for _, n := range []*fakeredis.Node{shard.Master(), shard.Replica()} {
+		n.SetDelay(rtt/2, rtt/2)
+		n.SetReplicas(1, 0)
+	}
+}
+
+func (c *clusterRig) addShard() *fakeredis.Shard {
+	shard := c.AddShard()
+	configureShard(shard)
+	return shard
+}
+
+// newManager returns a manager whose only node is the cluster.
+func (c *clusterRig) newManager() *redlock.Manager {
+	c.t.Helper()
+	node := redlock.Node{Cluster: c.seeds, Dialer: c.net.DialContext}
+	switch {
+	case c.kind.member:
+		node = redlock.Node{Host: c.seeds[1], Dialer: c.net.DialContext}
+	case c.kind.client:
+		client := redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs: slices.Clone(c.seeds), ReadOnly: c.kind.readOnly,
+			Dialer: c.net.DialContext, Protocol: 2, DisableIdentity: true,
+			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		})
+		c.t.Cleanup(func() { _ = client.Close() })
+		node = redlock.Client(client)
+	}
+	node.Replicas = c.kind.replicas
+	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}})
+	require.NoError(c.t, err)
+	c.t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		require.NoError(c.t, m.Close(ctx))
+	})
+	return m
+}
+
+func (c *clusterRig) mustLock(m *redlock.Manager, resource string, opts ...redlock.LockOption) *redlock.Lock {
+	c.t.Helper()
+	lock, err := m.TryLock(c.t.Context(), resource, opts...)
+	require.NoError(c.t, err)
+	return lock
+}
+
+// outage is how long a failed master stays in office.
+const outage = 2 * time.Second
+
+// clusterEvents are the routine changes of a cluster. Each returns when a new manager can
+// acquire a lock in the slot of slotTag.
+var clusterEvents = map[string]func(c *clusterRig){
+	"restart": func(c *clusterRig) {
+		c.home.Master().Kill()
+		advance(outage)
+		c.home.Master().Start()
+	},
+	"planned-failover": func(c *clusterRig) { c.home.Failover() },
+	"killed-master": func(c *clusterRig) {
+		c.home.Master().Kill()
+		c.electReplica()
+	},
+	"frozen-master": func(c *clusterRig) {
+		c.home.Master().Pause()
+		c.electReplica()
+	},
+	"moved-name": func(c *clusterRig) {
+		c.home.Failover()
+		c.home.SwapAddresses()
+		advance(outage)
+		c.net.Redirect(c.home.Replica().Address(), c.home.Master())
+		c.net.Redirect(c.home.Master().Address(), c.home.Replica())
+	},
+	"migrating":  func(c *clusterRig) { c.Migrate(slotTag, c.addShard()).MoveKeys() },
+	"scaled-out": func(c *clusterRig) { c.Migrate(slotTag, c.addShard()).Finish() },
+	"scaled-in": func(c *clusterRig) {
+		added := c.addShard()
+		c.Migrate(slotTag, added).Finish()
+		advance(5 * time.Second) // a renewal makes even the idle manager follow the slot
+		c.Migrate(slotTag, c.home).Finish()
+		c.RemoveShard(added)
+	},
+	"reset": func(c *clusterRig) { c.home.Master().KillClients() },
+	"silent-drop": func(c *clusterRig) {
+		for _, shard := range c.Shards() {
+			dead := shard.Master().Conns()
+			shard.Master().OnCommand(func(command fakeredis.Command) fakeredis.Action {
+				return fakeredis.Action{Drop: slices.Contains(dead, command.Conn)}
+			})
+		}
+	},
+	"paused-writes": func(c *clusterRig) {
+		unpaused := make(chan struct{})
+		c.home.Master().OnCommand(when("EVAL", fakeredis.Action{Until: unpaused}))
+		advance(outage)
+		close(unpaused)
+	},
+}
+
+// electReplica replaces a master that has stopped replying, in the steps of a real failover.
+func (c *clusterRig) electReplica() {
+	advance(outage / 2)
+	c.home.MarkFailed()
+	advance(outage / 2)
+	c.home.Failover()
+}
+
+// After each routine event, a running manager can lock within two seconds, whether it was busy or
+// idle. Its renewed lock survives, and never has a second holder.
+func TestCluster_Recovery(t *testing.T) {
+	t.Parallel()
+	for name, event := range clusterEvents {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onClusters(t, func(t *testing.T, c *clusterRig) {
+				busy, idle := c.newManager(), c.newManager()
+				locks := []*redlock.Lock{
+					c.mustLock(busy, slotTag+"busy", redlock.WithAutoRenew()),
+					c.mustLock(idle, slotTag+"idle", redlock.WithAutoRenew()),
+				}
+				stop := contend(t, busy, slotTag+"idle")
+				defer stop()
+				advance(2 * time.Second) // so that an outage includes the first renewal
+
+				event(c)
+				recoveries := []<-chan time.Duration{timeToLock(t, busy), timeToLock(t, idle)}
+				for _, recovery := range recoveries {
+					require.Between(t, "the time to recover", require.Receive(t, "a lock", recovery), 0, 2*time.Second)
+				}
+				stop()
+				advance(locks[0].TTL())
+				for _, lock := range locks {
+					requirelock.Held(t, lock)
+				}
+			})
+		})
+	}
+}
+
+// callInterval is the time between two calls of a busy process.
+const callInterval = 100 * time.Millisecond
+
+// contend tries to acquire a held resource until stop is called. Success fails the test.
+func contend(t *testing.T, m *redlock.Manager, resource string) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var caller sync.WaitGroup
+	caller.Go(func() {
+		for ; ctx.Err() == nil; sleep(callInterval) {
+			if _, err := m.TryLock(ctx, resource); err == nil {
+				t.Errorf("TryLock(%q) succeeded while another manager holds the lock", resource)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		caller.Wait()
+	}
+}
+
+// timeToLock reports how long m takes to acquire a free lock. The attempts overlap, so that one
+// that waits on a dead connection does not hide the recovery.
+func timeToLock(t *testing.T, m *redlock.Manager) <-chan time.Duration {
+	start := time.Now()
+	took := make(chan time.Duration, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	succeed := sync.OnceFunc(func() {
+		took <- time.Since(start)
+		cancel()
+	})
+	go func() {
+		for ; ctx.Err() == nil; sleep(callInterval) {
+			go func() {
+				if _, err := m.TryLock(ctx, slotTag+rand.Text()); err == nil {
+					succeed()
+				}
+			}()
+		}
+	}()
+	return took
+}
+
+// A lock excludes others in every step of its slot's migration, and is released where it ends up.
+func TestCluster_Migration(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		const resource = slotTag + "a"
+		holder, rival := c.newManager(), c.newManager()
+		lock := c.mustLock(holder, resource)
+		migration := c.Migrate(slotTag, c.other)
+
+		// The redirect for a new key must not lead the next acquire away from the held one.
+		c.mustLock(rival, slotTag+"new")
+		require.Equal(t, "the target has the new key", c.other.Master().Exists(slotTag+"new"), true)
+		requirelock.Taken(t, rival, resource)
+
+		for _, step := range []func(){migration.MoveKeys, migration.Finish} {
+			step()
+			requirelock.Taken(t, rival, resource)
+			require.NoError(t, lock.Extend(t.Context(), 0))
+		}
+		require.Equal(t, "the target has the key", c.other.Master().Exists(resource), true)
+		require.NoError(t, lock.Unlock(t.Context()))
+		require.Equal(t, "the target has the released key", c.other.Master().Exists(resource), false)
+	})
+}
+
+// A fenced acquire, which has two keys, waits for the end of a migration. Its token still increases.
+func TestCluster_FenceDuringMigration(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m := c.newManager()
+		before := c.mustLock(m, slotTag, redlock.WithFence())
+		require.NoError(t, before.Unlock(t.Context()))
+
+		const duration = 500 * time.Millisecond
+		start := time.Now()
+		time.AfterFunc(duration, c.Migrate(slotTag, c.other).Finish)
+		after := c.mustLock(m, slotTag, redlock.WithFence())
+		require.Between(t, "the time to acquire", time.Since(start), duration, 2*duration)
+		if after.Fence() <= before.Fence() {
+			t.Errorf("Fence = %d after the migration, want more than %d", after.Fence(), before.Fence())
+		}
+	})
+}
+
+// With Replicas, a grant counts only if the replica of the master that made it has confirmed it,
+// also after a redirect.
+func TestCluster_ReplicasAfterRedirect(t *testing.T) {
+	t.Parallel()
+	for name, redirect := range map[string]func(*fakeredis.Migration){
+		"ASK":   (*fakeredis.Migration).MoveKeys,
+		"MOVED": (*fakeredis.Migration).Finish,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newClusterRig(t, clusterKinds["client-replicas"])
+				m := c.newManager()
+				require.NoError(t, m.Ping(t.Context()))
+				redirect(c.Migrate(slotTag, c.other))
+
+				c.other.Master().SetReplicas(0, 0)
+				_, err := m.TryLock(t.Context(), slotTag+"a")
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				require.ErrorContains(t, err, "replica")
+
+				c.other.Master().SetReplicas(1, 0)
+				c.mustLock(m, slotTag+"b")
+			})
+		})
+	}
+}
+
+// A frozen master does not delay the locks on other shards, and the error for its own names it.
+func TestCluster_FrozenShard(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		const elsewhere = "{a}"
+		require.Equal(t, "the shard of "+elsewhere, c.Owner(elsewhere), c.other)
+		m := c.newManager()
+		c.mustLock(m, slotTag+"warm")
+		c.mustLock(m, elsewhere+"warm")
+		c.home.Master().Pause()
+		defer c.home.Master().Resume()
+
+		failed := make(chan error, 1)
+		go func() {
+			_, err := m.TryLock(t.Context(), slotTag)
+			failed <- err
+		}()
+		for i := range 50 {
+			advance(callInterval)
+			start := time.Now()
+			c.mustLock(m, fmt.Sprint(elsewhere, i))
+			require.Between(t, "the time to acquire on another shard", time.Since(start), rtt, 5*rtt)
+		}
+		err := require.Receive(t, "the call on the frozen shard", failed)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "master "+c.home.Master().Address())
+	})
+}
+
+// A silent seed does not keep a manager from discovering the cluster through the others.
+func TestCluster_SilentSeed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterRig(t, clusterKinds["seeds"])
+		c.other.Master().Pause()
+		defer c.other.Master().Resume()
+		for i := range 10 { // the seeds are tried in random order
+			start := time.Now()
+			c.mustLock(c.newManager(), fmt.Sprint(slotTag, i))
+			require.Between(t, "the time to acquire", time.Since(start), 0, 500*time.Millisecond)
+		}
+	})
+}
+
+// A release wakes a waiter on the shard that has the slot now.
+func TestCluster_WaiterFollowsSlot(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		lock := c.mustLock(c.newManager(), slotTag, redlock.WithTTL(time.Hour))
+		waiter := c.newManager()
+		served := make(chan error, 1)
+		go func() { served <- waiter.Do(t.Context(), slotTag, noWork) }()
+		advance(time.Second)
+		c.Migrate(slotTag, c.other).Finish()
+		advance(5 * time.Second)
+
+		require.NoError(t, lock.Unlock(t.Context()))
+		released := time.Now()
+		require.NoError(t, require.Receive(t, "the waiter", served))
+		require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rtt)
+	})
+}
