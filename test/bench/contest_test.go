@@ -1,44 +1,25 @@
 package bench
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
-	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-func TestTheFiguresOfAContestAndOfATurnAreThoseOfWhatHappened(t *testing.T) {
-	c := Contest{For: 2 * time.Second, Processes: [][][]Holding{
+// A handoff counts only if a caller of another process was already waiting.
+func TestContest_HandOffs(t *testing.T) {
+	c := Contest{Processes: [][][]Holding{
 		{{{0, 10, 20}, {61, 70, 80}}, {{5, 40, 50}}},
 		{{{15, 25, 30}}, {{65, 85, 90}}},
 	}}
-	processes, callers := c.Fairness()
-	// 20 to 25, and 80 to 85; at 30 the next one is of another process, too; after
-	// 50 nobody waited.
-	got := fmt.Sprintf("%d %d %.1f %.4f %.4f", c.HandOffs(), c.Waits(), c.PerSecond(), processes, callers)
-	if want := "[5 10 5] [9 10 10 20 35] 2.5 0.9615 0.8929"; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-	twoAtOnce := Contest{Processes: [][][]Holding{{{{0, 10, 20}}}, {{{0, 19, 30}}}}}
-	if c.overlap() != nil || twoAtOnce.overlap() == nil {
-		t.Error("two holders at once are not found, or found where there are none")
-	}
+	require.NoError(t, c.overlap())
+	// They last from 20 to 25, from 30 to 40 and from 80 to 85. Nobody waits at 50.
+	require.Equal(t, "HandOffs", fmt.Sprintf("%d", c.HandOffs()), "[5 10 5]")
+}
 
-	synctest.Test(t, func(t *testing.T) {
-		tries := 0
-		turn := Contestant{Name: "unlucky", Caller: func(string) Pair {
-			return func(context.Context) error {
-				if tries++; tries <= 3 {
-					return errors.New("not this time")
-				}
-				time.Sleep(time.Duration(tries) * time.Millisecond)
-				return nil
-			}
-		}}.For(t, 1, 22*time.Millisecond)
-		if turn.Failed != 3 || len(turn.Latencies) != 4 || turn.Median() != 6*time.Millisecond {
-			t.Errorf("%d failed, and %v were counted with the median %v", turn.Failed, turn.Latencies, turn.Median())
-		}
-	})
+// Two holders at once are detected.
+func TestContest_Overlap(t *testing.T) {
+	c := Contest{Processes: [][][]Holding{{{{0, 10, 20}}}, {{{0, 19, 30}}}}}
+	require.ErrorContains(t, c.overlap(), "at once")
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
@@ -173,7 +174,7 @@ func RedlockLibrary(tb testing.TB, addrs []string, dial Dial) Take {
 func SemaphoreLibrary(permits int) Library {
 	return func(tb testing.TB, addrs []string, dial Dial) Take {
 		s, err := recipes.NewSemaphore(dialManager(tb, addrs, dial), "crowded", permits)
-		must(tb, err)
+		require.NoError(tb, err)
 		return func(ctx context.Context, _ string) (func(context.Context) error, error) {
 			permit, err := s.Acquire(ctx)
 			if err != nil {
@@ -186,7 +187,7 @@ func SemaphoreLibrary(permits int) Library {
 
 func dialManager(tb testing.TB, addrs []string, dial Dial) *redlock.Manager {
 	nodes, err := redlock.ParseNodes(addrs)
-	must(tb, err)
+	require.NoError(tb, err)
 	for i := range nodes {
 		nodes[i].Dialer = dial
 	}
@@ -219,7 +220,7 @@ func RueidislockLibrary(tb testing.TB, addrs []string, dial Dial) Take {
 			return dial(ctx, "tcp", addr)
 		},
 	}, 1)
-	must(tb, err)
+	require.NoError(tb, err)
 	tb.Cleanup(locker.Close)
 	return takeWithRueidislock(locker)
 }

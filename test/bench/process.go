@@ -140,7 +140,7 @@ func (q *Quorum) Compete(tb testing.TB, processes int, job Job) Contest {
 			tb.Fatal(err)
 		}
 	}
-	contest := Contest{For: job.For}
+	var contest Contest
 	for _, w := range workers {
 		var report Report
 		err := w.answers.Decode(&report)

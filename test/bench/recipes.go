@@ -7,19 +7,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// The conditions and targets of [MeasureRecipes].
+// The conditions of [MeasureRecipes].
 const (
 	RecipeRTT     = 20 * time.Millisecond
 	RecipeSamples = 15
-
-	MaxLeaderChange    = 2.0 // times a plain handoff
-	MaxGroupRoundTrips = 2.0
 )
 
 // Recipes holds median latencies on five nodes that are [RecipeRTT] away.
@@ -64,7 +62,7 @@ const settleTime = 8 * RecipeRTT
 
 func timeHandOff(tb testing.TB, from, to *redlock.Manager, name string) time.Duration {
 	held, err := from.TryLock(tb.Context(), name)
-	must(tb, err)
+	require.NoError(tb, err)
 	var acquired time.Time
 	done := make(chan error, 1)
 	go func() {
@@ -75,8 +73,8 @@ func timeHandOff(tb testing.TB, from, to *redlock.Manager, name string) time.Dur
 	}()
 	time.Sleep(settleTime)
 	start := time.Now()
-	must(tb, held.Unlock(tb.Context()))
-	must(tb, <-done)
+	require.NoError(tb, held.Unlock(tb.Context()))
+	require.NoError(tb, <-done)
 	return acquired.Sub(start)
 }
 
@@ -119,8 +117,8 @@ func timeOne(tb testing.TB, m *redlock.Manager, name string) time.Duration {
 	start := time.Now()
 	lock, err := m.TryLock(tb.Context(), name)
 	elapsed := time.Since(start)
-	must(tb, err)
-	must(tb, lock.Unlock(tb.Context()))
+	require.NoError(tb, err)
+	require.NoError(tb, lock.Unlock(tb.Context()))
 	return elapsed
 }
 
@@ -132,14 +130,7 @@ func timeTen(tb testing.TB, m *redlock.Manager, prefix string) time.Duration {
 	start := time.Now()
 	group, err := recipes.LockAll(tb.Context(), m, names)
 	elapsed := time.Since(start)
-	must(tb, err)
-	must(tb, group.Unlock(tb.Context()))
+	require.NoError(tb, err)
+	require.NoError(tb, group.Unlock(tb.Context()))
 	return elapsed
-}
-
-func must(tb testing.TB, err error) {
-	tb.Helper()
-	if err != nil {
-		tb.Fatal(err)
-	}
 }

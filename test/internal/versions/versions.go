@@ -1,0 +1,83 @@
+// Package versions compiles programs with the released versions of the library. It needs git
+// and the full history.
+package versions
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+)
+
+// The commits of the released versions, each named for what it added.
+const (
+	BeforeFences = "216a9f72d391239c8e454deb288d229d8c710693"
+	WithFences   = "1855f2108bbfd63449b1161357c352ebbf538dc9" // and with the restart guard
+	WithRecipes  = "1fa0f1c989df9c3feebbcf7a6b132b756de16d99" // and with clusters
+	WithQueue    = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
+
+	// Previous is the latest release.
+	Previous = WithQueue
+
+	// Current is the working tree.
+	Current = "current"
+)
+
+var (
+	mu    sync.Mutex
+	built = make(map[string]bool) // by the path of the program; guarded by mu
+)
+
+// Build compiles the main.go in dir with a version of the library, and returns the path of the
+// program. The file can import only what the root module of that version requires.
+//
+// Sources and programs stay under .bin, because the build cache is keyed by directory.
+func Build(tb testing.TB, version, dir string) string {
+	tb.Helper()
+	mu.Lock()
+	defer mu.Unlock()
+	root := run(tb, ".", "git", "rev-parse", "--show-toplevel")
+	home := filepath.Join(root, ".bin", "versions", version)
+	program := filepath.Join(home, filepath.Base(dir))
+	if built[program] {
+		return program
+	}
+	module := root
+	if version != Current {
+		module = filepath.Join(home, "source")
+		extract(tb, root, version, module)
+	}
+	source, err := filepath.Abs(filepath.Join(dir, "main.go"))
+	require.NoError(tb, err)
+	run(tb, module, "go", "build", "-ldflags=-s -w", "-o", program, source)
+	built[program] = true
+	return program
+}
+
+// extract writes the files of a commit into dir.
+func extract(tb testing.TB, root, commit, dir string) {
+	tb.Helper()
+	if run(tb, root, "git", "rev-parse", "--is-shallow-repository") == "true" {
+		tb.Fatal("earlier versions need the full history; run git fetch --unshallow")
+	}
+	require.NoError(tb, os.MkdirAll(dir, 0o700))
+	run(tb, root, "sh", "-c", `git archive "$0" | tar -x -C "$1"`, commit, dir)
+}
+
+// run runs a command in dir and returns its output.
+func run(tb testing.TB, dir, name string, args ...string) string {
+	tb.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(tb.Context(), name, args...)
+	cmd.Dir = dir
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		tb.Fatalf("%s: %v\n%s", cmd, err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
