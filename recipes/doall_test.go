@@ -18,7 +18,7 @@ func TestDoAll_Lost(t *testing.T) {
 		for lost, others := range map[string]string{"a": "b c", "b": "a c", "c": "a b"} {
 			err := recipes.DoAll(timeout(t, time.Minute), n.manager(), abc, func(ctx context.Context, g *recipes.Group) error {
 				require.NoError(t, n.manager().ForceUnlock(ctx, lost))
-				<-ctx.Done()
+				require.Receive(t, "the cancellation", ctx.Done())
 				require.ErrorIs(t, g.Err(), redlock.ErrLost)
 				n.wantKeys(others)
 				return errors.Join(errJob, ctx.Err())

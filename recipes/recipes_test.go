@@ -53,7 +53,7 @@ func TestRecipes_Settings(t *testing.T) {
 	}, func(t *testing.T, n *network, cfg redlock.Config) {
 		m := n.admitted(cfg)
 		for _, run := range []recipe{asLeader, inGroup, withPermit, inPeriod} {
-			require.Equal(t, "error", run(t.Context(), m, func(ctx context.Context, lock *redlock.Lock) error {
+			require.Equal(t, "error", run(timeout(t, time.Minute), m, func(ctx context.Context, lock *redlock.Lock) error {
 				sleep(4 * time.Second)
 				require.NoError(t, ctx.Err())
 				require.Equal(t, "fenced", lock.Fence() > 0, true)

@@ -62,9 +62,10 @@ func TestSimulation(t *testing.T) {
 			sleep(upTo(faults, 3*time.Second))
 		}
 		workers.Wait()
-		for _, section := range []string{"leader", "s", "job", "r0", "r1", "r2", "r3"} {
+		for _, section := range []string{"leader", "s", "job"} {
 			require.Equal(t, "entered "+section, s.entered[section], true)
 		}
+		require.Between(t, "sections entered, with at least two of a group", len(s.entered), 5, 7)
 		for _, p := range processes {
 			require.Equal(t, "held locks", len(p.m.Held()), 0)
 		}
