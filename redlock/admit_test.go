@@ -14,6 +14,7 @@ import (
 
 // Admit ends no other service's quarantine.
 func TestAdmit_OtherPrefix(t *testing.T) {
+	t.Parallel()
 	cfg := guardAndTTL(time.Minute, "x:")
 	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
@@ -26,6 +27,7 @@ func TestAdmit_OtherPrefix(t *testing.T) {
 
 // Admit does not admit nodes that restart during the call.
 func TestAdmit_StalledMajority(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, guardAndTTL(time.Minute, ""), func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
 		l := r.mustLock(r.Manager, "a")
@@ -41,6 +43,7 @@ func TestAdmit_StalledMajority(t *testing.T) {
 
 // Admit admits a healthy node in another region.
 func TestAdmit_FarNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, guardAndTTL(time.Hour, ""), func(t *testing.T, r *rig) {
 		r.nodes[2].SetDelay(70*time.Millisecond, 70*time.Millisecond)
 		require.NoError(t, r.Admit(t.Context()))
@@ -53,6 +56,7 @@ func TestAdmit_FarNode(t *testing.T) {
 
 // Admit does not admit a node that restarts after the call began.
 func TestAdmit_LaterRestart(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, guardOf(time.Minute, ""), map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "cut off": func(n *fakeredis.Node) { n.Blackhole(true) },
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
@@ -70,6 +74,7 @@ func TestAdmit_LaterRestart(t *testing.T) {
 
 // Admit returns when its context is done, even if a user's client does not.
 func TestAdmit_ClientHangs(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		cfg := guardOf(time.Minute, "")
 		cfg.Nodes = []redlock.Node{redlock.Client(r.newClient(redis.Options{}))}
@@ -77,6 +82,18 @@ func TestAdmit_ClientHangs(t *testing.T) {
 		start := time.Now()
 		err := r.newManager(cfg).Admit(withTimeout(t, time.Second))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
+	})
+}
+
+// Admit ends the quarantine of new nodes at once.
+func TestAdmit_EndsQuarantine(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+		requireNoQuorum(r, r.Manager)
+		start := time.Now()
+		require.NoError(t, r.Admit(t.Context()))
+		r.mustLock(r.Manager, "a")
 		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }

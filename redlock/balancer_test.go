@@ -16,6 +16,7 @@ import (
 
 // An address is refused while it leads to several masters, and accepted again afterwards.
 func TestBalancer_Temporary(t *testing.T) {
+	t.Parallel()
 	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
 		r.connect()
 		leadInTurn(leads, 0, 3)
@@ -31,6 +32,7 @@ func TestBalancer_Temporary(t *testing.T) {
 // An address that leads to several masters in turn is refused before it grants a lock. One that leads
 // to a master and its replica is not.
 func TestBalancer_FirstUse(t *testing.T) {
+	t.Parallel()
 	kinds := map[string]func(*rig, dialer) redlock.Node{
 		"address": func(_ *rig, dial dialer) redlock.Node { return redlock.Node{Host: "redis.internal", Dialer: dial} },
 		"client": func(r *rig, dial dialer) redlock.Node {
@@ -70,6 +72,7 @@ func TestBalancer_FirstUse(t *testing.T) {
 
 // Managers on one client check its address only once.
 func TestBalancer_SharedClient(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		a := newApplication(r, redis.Options{})
 		before := a.dials.Load()

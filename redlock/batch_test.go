@@ -114,6 +114,7 @@ func (r *batchRig) requireBatch(want bool) {
 
 // Each release in a batch has its own result.
 func TestBatch_Results(t *testing.T) {
+	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		locks, node := r.lockMany(redlock.WithFence()), r.nodes[0]
 		node.Set("3", "thief", 0)
@@ -132,6 +133,7 @@ func TestBatch_Results(t *testing.T) {
 
 // A batch notifies the waiters in each node's database.
 func TestBatch_Notifies(t *testing.T) {
+	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		locks, other := r.lockMany(), r.newManager(r.config())
 		require.NoError(t, other.Ping(t.Context())) // a node is listened to once it is connected
@@ -146,6 +148,7 @@ func TestBatch_Notifies(t *testing.T) {
 
 // No command overtakes a batched release of its key.
 func TestBatch_KeyOrder(t *testing.T) {
+	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		unlockAnd := func(next func(*redlock.Lock) error) error {
 			return r.atOnce([]*redlock.Lock{r.mustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
@@ -165,6 +168,7 @@ func TestBatch_KeyOrder(t *testing.T) {
 
 // A batch that fails leaves no key.
 func TestBatch_Failure(t *testing.T) {
+	t.Parallel()
 	for _, reply := range []string{"-BUSY with a script\r\n", ":1\r\n", "$1\r\n1\r\n", "?"} {
 		withBatches(t, nil, func(t *testing.T, r *batchRig) {
 			locks := r.lockMany()
@@ -185,6 +189,7 @@ func TestBatch_Failure(t *testing.T) {
 
 // A server that may be a sharding proxy receives no batch.
 func TestBatch_NotThroughProxy(t *testing.T) {
+	t.Parallel()
 	for _, prepare := range []func(*fakeredis.Node){
 		func(node *fakeredis.Node) { node.Deny("info") },
 		func(node *fakeredis.Node) {
@@ -205,6 +210,7 @@ func TestBatch_NotThroughProxy(t *testing.T) {
 
 // Batching resumes after SCRIPT FLUSH.
 func TestBatch_AfterScriptFlush(t *testing.T) {
+	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		r.nodes[0].ScriptFlush()
 		for range 3 { // the batch that fails, the trial, and a batch again

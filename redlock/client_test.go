@@ -136,6 +136,7 @@ func (*limiter) ReportResult(error) {}
 
 // A client's node votes again after an outage, and keeps no key of a failed attempt.
 func TestClient_ServerReturns(t *testing.T) {
+	t.Parallel()
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].Kill()
@@ -156,6 +157,7 @@ func TestClient_ServerReturns(t *testing.T) {
 
 // A client whose dialer ignores its context does not hold up a call.
 func TestClient_DialerHangs(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		var hangs atomic.Bool
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -180,6 +182,7 @@ func TestClient_DialerHangs(t *testing.T) {
 
 // A server that has restarted as a replica does not vote through a client.
 func TestClient_Replica(t *testing.T) {
+	t.Parallel()
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].Kill()
@@ -195,6 +198,7 @@ func TestClient_Replica(t *testing.T) {
 
 // Two clients that have come to lead to one server have one vote.
 func TestClient_SameServer(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		var moved atomic.Bool // the name of the first server leads to the second one now
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -222,6 +226,7 @@ func TestClient_SameServer(t *testing.T) {
 
 // A client without a read timeout loses at most one connection to a silent server.
 func TestClient_SilentServer(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		client := r.newClient(redis.Options{ReadTimeout: -1})
 		m := r.newManager(onClient(client))
@@ -235,6 +240,7 @@ func TestClient_SilentServer(t *testing.T) {
 
 // A Limiter that refuses commands makes a call wait. It does not take the node down.
 func TestClient_Limiter(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		refusing := new(limiter)
 		a := newApplication(r, redis.Options{Limiter: refusing})
@@ -248,6 +254,7 @@ func TestClient_Limiter(t *testing.T) {
 
 // Every script has an argument where a hook that prefixes keys looks for one, probes included.
 func TestClient_HookExpectsKey(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		a := newApplication(r, redis.Options{})
 		a.client.AddHook(beforeEach(func(cmd redis.Cmder) {
@@ -266,6 +273,7 @@ func TestClient_HookExpectsKey(t *testing.T) {
 
 // The client's hooks see each command for a lock exactly once.
 func TestClient_HooksSeeCommands(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
 		var mu sync.Mutex
 		var seen, received []string
@@ -292,6 +300,7 @@ func TestClient_HooksSeeCommands(t *testing.T) {
 
 // With a hook that prefixes keys, every operation uses the prefixed key and no other.
 func TestClient_PrefixHook(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
 		m := kind.manager(r, r.net.DialContext, beforeEach(prefixKeys))
 		useLocks(r, m, func() {
@@ -326,6 +335,7 @@ func TestClient_PrefixHook(t *testing.T) {
 // A hook that fails, skips or repeats commands never causes a held lock to be granted,
 // and the manager recovers when the hook stops.
 func TestClient_InterferingHook(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]func(next func() error) error{
 		"fails":   func(func() error) error { return errors.New("circuit open") },
 		"skips":   func(func() error) error { return nil },
@@ -357,6 +367,7 @@ func TestClient_InterferingHook(t *testing.T) {
 
 // Every kind of client authenticates, at first and after the server restarts.
 func TestClient_Reconnect(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, clientKinds, func(_ *testing.T, r *rig, kind clientKind) {
 		m := kind.manager(r, r.net.DialContext)
 		lock := r.mustLock(m, "job", redlock.WithTTL(time.Minute))
@@ -371,6 +382,7 @@ func TestClient_Reconnect(t *testing.T) {
 
 // A server gets no second vote when the pool of another node's client reconnects to it.
 func TestClient_PoolChangesServer(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
 		var moved atomic.Bool
 		m := kind.manager(r, func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -395,6 +407,7 @@ func TestClient_PoolChangesServer(t *testing.T) {
 
 // The library names the client's own protocol in HELLO, because some servers otherwise switch to RESP2.
 func TestClient_HelloKeepsProtocol(t *testing.T) {
+	t.Parallel()
 	onClients(t, 1, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		for _, c := range r.nodes[0].Commands() {
@@ -407,6 +420,7 @@ func TestClient_HelloKeepsProtocol(t *testing.T) {
 
 // A client without a read timeout recovers from repeated silent losses.
 func TestClient_NoReadTimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := useClient(r, redis.Options{ReadTimeout: -1})
 		for i := range 5 {
@@ -424,6 +438,7 @@ func TestClient_NoReadTimeout(t *testing.T) {
 
 // A release waits for its delayed acquire, although the pool has other connections.
 func TestClient_KeyOrder(t *testing.T) {
+	t.Parallel()
 	onClients(t, 3, func(_ *testing.T, r *rig) {
 		r.connect()
 		var delayed atomic.Bool

@@ -20,6 +20,7 @@ import (
 // Close releases all locks and its own connections, and leaves the user's clients open. Later calls
 // return ErrClosed.
 func TestClose_ReleasesEverything(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.setKeys(0, 0, 0)
 		resumed, err := r.Resume(t.Context(), "a", "mine")
@@ -51,6 +52,7 @@ func TestClose_ReleasesEverything(t *testing.T) {
 
 // Close ends the calls in progress with ErrClosed, and leaves none of their keys.
 func TestClose_CallsInProgress(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "held")
 		r.nodes[0].Set("taken", "somebody", 0)
@@ -85,6 +87,7 @@ func TestClose_CallsInProgress(t *testing.T) {
 // Close waits for a silent node until its deadline and then names it. A second Close waits for the
 // first.
 func TestClose_Deadline(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		r.nodes[0].Pause()
@@ -108,6 +111,7 @@ func TestClose_Deadline(t *testing.T) {
 
 // With a canceled context, Close still sends the releases that wait behind another command.
 func TestClose_CanceledBehindCommand(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
@@ -123,6 +127,7 @@ func TestClose_CanceledBehindCommand(t *testing.T) {
 
 // Close does not wait beyond its deadline for a function of the user's.
 func TestClose_BlockedUserCode(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setKeys(0)
 		done := make(chan struct{})
@@ -170,6 +175,7 @@ func TestClose_BlockedUserCode(t *testing.T) {
 
 // Without a deadline, Close takes at most 2s and names the nodes that did not confirm.
 func TestClose_NoDeadline(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(r *rig){
 		"the server has died":          func(r *rig) { r.nodes[0].Kill() },
 		"it hangs":                     func(r *rig) { r.nodes[0].Pause() },
@@ -199,6 +205,7 @@ func TestClose_NoDeadline(t *testing.T) {
 
 // Close does not wait for an Extend that has panicked.
 func TestClose_AfterPanic(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		defer func() {
@@ -214,6 +221,7 @@ func TestClose_AfterPanic(t *testing.T) {
 
 // Close waits for a batched release behind a stalled write.
 func TestClose_StalledBatch(t *testing.T) {
+	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		lock := r.mustLock(r.Manager, "a")
 		r.setRoundTrip(rtt)
@@ -261,6 +269,7 @@ func TestClose_RacingDetach(t *testing.T) {
 
 // Close does not release an expired lock whose timer has not fired yet.
 func TestClose_RacingExpiry(t *testing.T) {
+	t.Parallel()
 	for range 5 {
 		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 			old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
@@ -279,6 +288,7 @@ func TestClose_RacingExpiry(t *testing.T) {
 
 // Close succeeds after a token was used twice on a node that denies CLIENT KILL.
 func TestClose_ReusedToken(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[2].Deny("client|kill")
 		r.connect()
@@ -299,6 +309,7 @@ func TestClose_ReusedToken(t *testing.T) {
 
 // Silent Sentinels do not make a Close with a canceled context fail.
 func TestClose_SilentSentinels(t *testing.T) {
+	t.Parallel()
 	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
 		requireMaster(r, 0)
 		for _, f := range fakes {
@@ -311,6 +322,7 @@ func TestClose_SilentSentinels(t *testing.T) {
 
 // Close releases a key whose previous command is still in flight.
 func TestClose_TokenBehindCommand(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(2*time.Second))
 		r.setRoundTrip(150 * time.Millisecond)
@@ -323,6 +335,7 @@ func TestClose_TokenBehindCommand(t *testing.T) {
 
 // Canceling workers and closing the manager at once leaves no key, whatever the workers were doing.
 func TestClose_CanceledWorkers(t *testing.T) {
+	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{
 		"generated": nil,
 		"token":     {jobToken},
@@ -363,6 +376,7 @@ func TestClose_CanceledWorkers(t *testing.T) {
 
 // Close is quick and succeeds beside a hung node that was never sent an acquire.
 func TestClose_HungNode(t *testing.T) {
+	t.Parallel()
 	for name, connected := range map[string]bool{"before the handshake": false, "after it": true} {
 		t.Run(name, func(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
@@ -389,6 +403,7 @@ func TestClose_HungNode(t *testing.T) {
 
 // After a stall, Close does not report keys that are gone.
 func TestClose_AfterStall(t *testing.T) {
+	t.Parallel()
 	for _, stall := range []time.Duration{1500 * time.Millisecond, 7 * time.Second} {
 		for name, opts := range map[string][]redlock.LockOption{"generated": nil, "token": {jobToken}} {
 			t.Run(fmt.Sprint(stall, "/", name), func(t *testing.T) {
@@ -410,6 +425,7 @@ func TestClose_AfterStall(t *testing.T) {
 
 // Close reports the keys on a node that does not reply.
 func TestClose_UnconfirmedKeys(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		r.nodes[2].Blackhole(true)
@@ -419,6 +435,7 @@ func TestClose_UnconfirmedKeys(t *testing.T) {
 
 // A deferred Close releases the locks and succeeds although its context is canceled.
 func TestClose_CanceledContext(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		r.setRoundTrip(rtt)
@@ -429,6 +446,7 @@ func TestClose_CanceledContext(t *testing.T) {
 
 // Close reports a key that an Unlock without a reply has left to expire.
 func TestClose_RetiredKey(t *testing.T) {
+	t.Parallel()
 	onClients(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{DropReply: true})
@@ -442,6 +460,7 @@ func TestClose_RetiredKey(t *testing.T) {
 
 // A reset during Close leaves no key without expiry, and its release needs no permission for EVAL.
 func TestClose_NoExpiryReset(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("eval")
 		r.mustLock(r.Manager, "a", permanentJob...)
@@ -453,6 +472,7 @@ func TestClose_NoExpiryReset(t *testing.T) {
 
 // Close names the nodes on which a caller-chosen token may have left a key.
 func TestClose_AbandonedKeys(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
@@ -470,6 +490,7 @@ func TestClose_AbandonedKeys(t *testing.T) {
 
 // Close reports a node on which an earlier acquire with the same token may still execute.
 func TestClose_DelayedAcquire(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("client|kill")
 		r.connect()

@@ -11,6 +11,7 @@ import (
 
 // Two members of one cluster have one vote, although they are different servers.
 func TestCluster_OneVote(t *testing.T) {
+	t.Parallel()
 	const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$8\r\n10.0.0.1\r\n:6379\r\n$2\r\nid\r\n"
 	onClients(t, 2, func(t *testing.T, r *rig) {
 		for _, n := range r.nodes {
@@ -24,6 +25,7 @@ func TestCluster_OneVote(t *testing.T) {
 
 // A database on a cluster is refused, because the locks would silently go to database 0.
 func TestCluster_Database(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", DB: 3}}}, func(t *testing.T, r *rig) {
 		r.nodes[0].SetMode("cluster")
 		_, err := r.TryLock(t.Context(), "a")
@@ -35,6 +37,7 @@ func TestCluster_Database(t *testing.T) {
 
 // A member that announces no host is reached at the host of its seed.
 func TestCluster_EmptyHost(t *testing.T) {
+	t.Parallel()
 	const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$0\r\n\r\n:6379\r\n$2\r\nid\r\n"
 	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
 		r.nodes[0].SetMode("cluster")

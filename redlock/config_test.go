@@ -41,6 +41,7 @@ func unusedClient(addr string) *redis.Client { return redis.NewClient(&redis.Opt
 
 // A Config that is decoded from JSON or YAML encodes to the same document.
 func TestConfig_RoundTrip(t *testing.T) {
+	t.Parallel()
 	text := `{"nodes":[{"host":"a","port":6379},{"host":"b","port":1,"db":2}],"ttl":"30s","node_timeout":"50ms",` +
 		`"retry_delay_min":"10ms","retry_delay_max":"1s","attempts":3,"drift_factor":0.02,"margin":"5ms",` +
 		`"key_prefix":"app:","owner":"<billing>","auto_renew":true,"renew_interval":"3s","restart_guard":"1m0s"}`
@@ -58,6 +59,7 @@ func TestConfig_RoundTrip(t *testing.T) {
 
 // Decoding changes only the fields that the document has, and none if it fails.
 func TestConfig_PartialUpdate(t *testing.T) {
+	t.Parallel()
 	cfg := redlock.Config{TTL: time.Second, Owner: "billing"}
 	for _, c := range []struct{ given, want string }{
 		{`null`, `{"ttl":"1s","owner":"billing"}`},
@@ -73,6 +75,7 @@ func TestConfig_PartialUpdate(t *testing.T) {
 
 // A Node can be decoded as a field of the caller's own struct.
 func TestConfig_NodeField(t *testing.T) {
+	t.Parallel()
 	var own struct{ N redlock.Node }
 	require.NoError(t, json.Unmarshal([]byte(`{"N": "redis://:pw@a/1"}`), &own))
 	require.Equal(t, "Password", own.N.Password, "pw")
@@ -83,6 +86,7 @@ func TestConfig_NodeField(t *testing.T) {
 
 // An encoded Config has no credentials, and can be decoded again.
 func TestConfig_EncodesNoSecrets(t *testing.T) {
+	t.Parallel()
 	nodes, err := redlock.ParseNodes("rediss://u:secret99@a:1/2?timeout=1.5&client_name=x unix://:secret99@/b?db=1 " +
 		"redis://:secret99@c,d/5?master=m&sentinel_username=u&sentinel_password=secret99&sentinel_tls=1&replicas=1")
 	require.NoError(t, err)
@@ -96,6 +100,7 @@ func TestConfig_EncodesNoSecrets(t *testing.T) {
 
 // Invalid JSON is reported with its position and cause.
 func TestConfig_InvalidJSON(t *testing.T) {
+	t.Parallel()
 	for input, cause := range map[string]string{
 		"{\"nodes\":\"a\",\n\"nodes\":\"b\"}": "line 2, column 7: duplicate key nodes",
 		`{"nodes":"a","Nodes":"b"}`:           "more than once",
@@ -112,6 +117,7 @@ func TestConfig_InvalidJSON(t *testing.T) {
 
 // Oversized input is rejected, whichever way it arrives.
 func TestConfig_Limits(t *testing.T) {
+	t.Parallel()
 	long := strings.Repeat("a", 64<<10+1)
 	cycle := []any{nil}
 	cycle[0] = cycle

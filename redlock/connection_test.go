@@ -19,6 +19,7 @@ import (
 
 // A manager connects at its first use, once to each node, however many callers it has.
 func TestConnection_OnePerNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
@@ -66,6 +67,7 @@ func TestConnection_ClosedByServer(t *testing.T) {
 
 // An idle connection that has gone silent is replaced before it is needed.
 func TestConnection_Silent(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		silent := r.nodes[0].Conns()[0]
@@ -78,6 +80,7 @@ func TestConnection_Silent(t *testing.T) {
 
 // A node votes again within a second of its return.
 func TestConnection_NodeReturns(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
 		"cut off":        func(node *fakeredis.Node) { node.Blackhole(true) },
@@ -126,6 +129,7 @@ func TestConnection_FullBuffer(t *testing.T) {
 
 // A reply that does not fit its command is not a grant, and ends the connection.
 func TestConnection_UnexpectedReply(t *testing.T) {
+	t.Parallel()
 	for _, broken := range []string{
 		":1\r\n", "+PONG\r\n", "+OK\r\n", "*0\r\n", "garbage\r\n", "$-1\r\n$-1\r\n", "+O", "\x00\x01",
 	} {
@@ -157,6 +161,7 @@ func TestConnection_UnexpectedReply(t *testing.T) {
 
 // Node.Dialer opens every connection of its node, and gets at most 2s for one.
 func TestConnection_Dialer(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		var dials atomic.Int32
 		m := r.newManager(redlock.Config{NodeTimeout: time.Minute, Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: func(
@@ -182,6 +187,7 @@ func TestConnection_Dialer(t *testing.T) {
 
 // The first call succeeds on a distant network, and a warm acquire takes one round trip.
 func TestConnection_DistantNodes(t *testing.T) {
+	t.Parallel()
 	for _, roundTrip := range []time.Duration{8 * time.Millisecond, 30 * time.Millisecond, 150 * time.Millisecond} {
 		for name, opt := range map[string]redlock.LockOption{"plain": redlock.WithCarry(nil), "token": jobToken} {
 			t.Run(fmt.Sprint(roundTrip, name), func(t *testing.T) {
@@ -201,6 +207,7 @@ func TestConnection_DistantNodes(t *testing.T) {
 
 // Connecting takes one round trip after the dial, whatever the settings.
 func TestConnection_Handshake(t *testing.T) {
+	t.Parallel()
 	nodes := []redlock.Node{{Host: "10.0.0.1", Password: "secret", DB: 2, ClientName: "billing"}}
 	bubble(t, 1, redlock.Config{Nodes: nodes}, func(t *testing.T, r *rig) {
 		r.nodes[0].SetPassword("secret")
@@ -213,6 +220,7 @@ func TestConnection_Handshake(t *testing.T) {
 
 // Every call succeeds if the servers are healthy, whatever has happened to the connections.
 func TestConnection_Replaced(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*rig){
 		"dropped": (*rig).dropConnections,
 		"stalled": func(r *rig) {
@@ -237,6 +245,7 @@ func TestConnection_Replaced(t *testing.T) {
 
 // A silent Pub/Sub connection is replaced.
 func TestConnection_DeadSubscription(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.newManager(redlock.Config{TTL: time.Hour}), "a")
 		won := r.lockAsync(r.Manager, "a", redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
@@ -284,6 +293,7 @@ func TestConnection_Burst(t *testing.T) {
 
 // Every dial gets the whole ConnectTimeout, so a server that is slow to accept returns after an outage.
 func TestConnection_SlowRedial(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		slowly := func(ctx context.Context, network, address string) (net.Conn, error) {
 			select {
@@ -305,6 +315,7 @@ func TestConnection_SlowRedial(t *testing.T) {
 
 // The user "default" logs in with its password alone, which is all that Kvrocks accepts in AUTH.
 func TestConnection_DefaultUser(t *testing.T) {
+	t.Parallel()
 	nodes := []redlock.Node{{Host: "10.0.0.1", Username: "default", Password: "secret"}}
 	bubble(t, 1, redlock.Config{Nodes: nodes}, func(_ *testing.T, r *rig) {
 		r.nodes[0].SetPassword("secret")
@@ -320,6 +331,7 @@ func TestConnection_DefaultUser(t *testing.T) {
 
 // A server that accepts connections and refuses every command is not dialed in a tight loop.
 func TestConnection_RefusedCommands(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].FailWith("evalsha", "MOVED 1 10.0.0.1:6379")

@@ -11,6 +11,7 @@ import (
 
 // Detach ends a lock locally and leaves its keys to the manager that resumes it, also after Close.
 func TestDetach_KeepsKeys(t *testing.T) {
+	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{
 		"a plain lock": nil, "a renewed one": {redlock.WithAutoRenew()}, "one without expiry": {redlock.WithNoExpiry()},
 		"a given token": {redlock.WithToken("mine")},
@@ -35,6 +36,7 @@ func TestDetach_KeepsKeys(t *testing.T) {
 
 // A detached lock is not released even on a node that did not reply to its acquire.
 func TestDetach_AcquireInDoubt(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[2].Pause()
@@ -53,6 +55,7 @@ func TestDetach_AcquireInDoubt(t *testing.T) {
 
 // A lock without expiry that is detached at once has no expiry on a slower node either.
 func TestDetach_NoExpirySlowNode(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[2].SetDelay(rtt/2, rtt/2)
@@ -61,5 +64,15 @@ func TestDetach_NoExpirySlowNode(t *testing.T) {
 		require.NoError(t, lock.Detach())
 		advance(time.Minute)
 		r.requireKeys("a", 3)
+	})
+}
+
+// Detach reports why a lock has already ended.
+func TestDetach_EndedLock(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		advance(lock.TTL())
+		require.ErrorIs(t, lock.Detach(), redlock.ErrExpired)
 	})
 }

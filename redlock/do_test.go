@@ -42,6 +42,7 @@ var errWork = errors.New("work failed")
 // Do calls its function with the lock held, passes on its error or panic, and releases the lock
 // however the function ends.
 func TestDo_Releases(t *testing.T) {
+	t.Parallel()
 	type outcome struct {
 		returned bool
 		err      error
@@ -62,7 +63,7 @@ func TestDo_Releases(t *testing.T) {
 			outcome{returned: true},
 		},
 		"outlives ctx": {
-			func(ctx context.Context, _ *redlock.Lock) error { <-ctx.Done(); return nil },
+			func(context.Context, *redlock.Lock) error { sleep(2 * time.Minute); return nil },
 			outcome{returned: true},
 		},
 		"panics": {
@@ -100,6 +101,7 @@ func TestDo_Releases(t *testing.T) {
 
 // Do renews the lock until its function returns, even after the context is done.
 func TestDo_Renews(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		start := time.Now()
 		require.NoError(t, r.Do(withTimeout(t, 10*time.Second), "a", func(ctx context.Context, lock *redlock.Lock) error {
@@ -116,6 +118,7 @@ func TestDo_Renews(t *testing.T) {
 
 // ErrReleaseFailed tells finished work from work that never ran.
 func TestDo_ReleaseFailed(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		ran := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
 			each(r.nodes, (*fakeredis.Node).Kill)
@@ -130,6 +133,7 @@ func TestDo_ReleaseFailed(t *testing.T) {
 
 // A nested Do fails at once if its context ends with the lock, and otherwise waits.
 func TestDo_Nested(t *testing.T) {
+	t.Parallel()
 	type key struct{}
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		derive := func(ctx context.Context) context.Context {
@@ -138,26 +142,31 @@ func TestDo_Nested(t *testing.T) {
 			return ctx
 		}
 		var later sync.WaitGroup
+		var waited atomic.Int32
+		count := func(context.Context, *redlock.Lock) error { waited.Add(1); return nil }
 		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
 			for _, inner := range []context.Context{ctx, derive(ctx), r.mustLock(r.Manager, "b").Context(derive(ctx))} {
-				require.ErrorIs(t, r.Do(inner, "a", noWork), redlock.ErrAlreadyHeld)
+				require.ErrorIs(t, r.Do(inner, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
 			}
 			for _, detached := range []context.Context{context.WithoutCancel(ctx), derive(context.WithoutCancel(ctx))} {
 				later.Go(func() {
-					if err := r.Do(detached, "a", noWork); err != nil {
+					if err := r.Do(detached, "a", count); err != nil {
 						t.Errorf("Do with a detached context = %v, want nil", err)
 					}
 				})
 			}
 			advance(time.Second)
+			require.Equal(t, "calls that ran inside the outer Do", waited.Load(), 0)
 			return r.Do(ctx, "c", noWork)
 		}))
 		later.Wait()
+		require.Equal(t, "calls that waited for the outer Do", waited.Load(), 2)
 	})
 }
 
 // A process that loops does not starve one that is farther from the nodes.
 func TestDo_Fairness(t *testing.T) {
+	t.Parallel()
 	for _, distance := range []time.Duration{3 * time.Millisecond, 30 * time.Millisecond} {
 		for callers, maxTurns := range map[int]int64{1: 8, 3: 14} {
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -184,11 +193,63 @@ func TestDo_Fairness(t *testing.T) {
 
 // A subscriber that never acquires the lock costs a looping process little.
 func TestDo_PassiveSubscriber(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		monitor := r.newClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
 		defer monitor.Close()
 		turns := loopDo(r, 1)
 		advance(10 * time.Second)
 		require.Between(t, "turns", turns.Load(), 400, 501)
+	})
+}
+
+// Do returns at its deadline.
+func TestDo_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		return r.Do(ctx, "b", noWork)
+	})
+}
+
+// Do does not call its function without the lock.
+func TestDo_Taken(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setKeys(-1, -1, -1)
+		err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
+			t.Error("Do called its function although another process holds the lock")
+			return nil
+		}, redlock.WithWait(time.Second))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+	})
+}
+
+// The loss of the lock cancels the function's context. Do then reports the loss, not the cancellation.
+func TestDo_LockLost(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		err := r.Do(withTimeout(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
+			r.setKeys(-1, -1, -1)
+			<-ctx.Done()
+			require.ErrorIs(t, context.Cause(ctx), redlock.ErrLost)
+			return ctx.Err()
+		})
+		require.ErrorIs(t, err, redlock.ErrLost)
+		require.NotErrorIs(t, err, context.Canceled)
+	})
+}
+
+// With WithIgnoreReleaseError, Do returns only the error of its function.
+func TestDo_IgnoreReleaseError(t *testing.T) {
+	t.Parallel()
+	cases := map[string]error{"succeeds": nil, "fails": errWork}
+	forEachCase(t, 3, redlock.Config{}, cases, func(t *testing.T, r *rig, want error) {
+		loseLock := func(context.Context, *redlock.Lock) error {
+			advance(rtt) // until every node has the key
+			each(r.nodes, (*fakeredis.Node).FlushAll)
+			return want
+		}
+		require.ErrorIs(t, r.Do(t.Context(), "a", loseLock), redlock.ErrLost, redlock.ErrReleaseFailed)
+		require.Equal(t, "error of Do", r.Do(t.Context(), "b", loseLock, redlock.WithIgnoreReleaseError()), want)
 	})
 }

@@ -13,6 +13,7 @@ import (
 // A lock expires when either the wall clock or the monotonic clock reaches its end. A test cannot set
 // a clock, so this one moves the monotonic reading of a time, which is the second of its three words.
 func TestDrift_EitherClock(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	for name, d := range map[string]time.Duration{
 		"the wall clock was set back":                            time.Hour,
@@ -32,6 +33,7 @@ func TestDrift_EitherClock(t *testing.T) {
 // A lock has expired after Until even if its timer has not fired. The test uses the lock's fields,
 // because no timer is late in fake time.
 func TestDrift_LateTimer(t *testing.T) {
+	t.Parallel()
 	for name, ask := range map[string]func(*Lock) error{
 		"asked": (*Lock).Err,
 		"extended after its time": func(l *Lock) error {

@@ -81,6 +81,7 @@ func TestDrop_LeavesNothing(t *testing.T) {
 // A manager for one request gives up its Pub/Sub connections without the garbage collector. One that
 // waits again keeps them for the next time.
 func TestDrop_Subscription(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		m := r.newManager(redlock.Config{})
 		r.mustUnlock(r.mustLock(m, "a"))

@@ -267,7 +267,7 @@ func ExampleLock_Done() {
 	// Setup: three in-memory nodes.
 	m := inMemory(3)
 
-	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(500*time.Millisecond))
+	lock, err := m.Lock(ctx, "report", redlock.WithTTL(500*time.Millisecond), redlock.WithWait(time.Minute))
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -16,6 +16,7 @@ import (
 
 // Extend makes the lock last for the given TTL from now, or for its own TTL if that is 0.
 func TestExtend_ResetsTTL(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		advance(6 * time.Second)
@@ -36,6 +37,7 @@ func TestExtend_ResetsTTL(t *testing.T) {
 
 // Extend never shortens a lock, even if a node executes it after a longer extension.
 func TestExtend_NeverShortens(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		until := lock.Until()
@@ -56,6 +58,7 @@ func TestExtend_NeverShortens(t *testing.T) {
 
 // An extension with a shorter TTL leaves the key's TTL unchanged.
 func TestExtend_KeepsLongerTTL(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
@@ -69,6 +72,7 @@ func TestExtend_KeepsLongerTTL(t *testing.T) {
 
 // Extend of a lock that has expired or was released fails without a request.
 func TestExtend_EndedLock(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		expired, released := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
 		r.mustUnlock(released)
@@ -86,6 +90,7 @@ func TestExtend_EndedLock(t *testing.T) {
 
 // Replies that arrive after the lock has expired do not revive it.
 func TestExtend_LateReplies(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Second, NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		advance(900 * time.Millisecond)
@@ -105,6 +110,7 @@ func TestExtend_LateReplies(t *testing.T) {
 
 // Without a quorum, Extend neither changes the lock nor repairs a key.
 func TestExtend_NoQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		until := lock.Until()
@@ -120,6 +126,7 @@ func TestExtend_NoQuorum(t *testing.T) {
 
 // Extend and IsHeld end a lock that a majority no longer has, and restore none of its keys.
 func TestExtend_Lost(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*redlock.Lock, context.Context) error{
 		"Extend": func(l *redlock.Lock, ctx context.Context) error { return l.Extend(ctx, 0) },
 		"IsHeld": func(l *redlock.Lock, ctx context.Context) error { _, err := l.IsHeld(ctx); return err },
@@ -132,7 +139,7 @@ func TestExtend_Lost(t *testing.T) {
 		select {
 		case <-lock.Done():
 		default:
-			t.Error("Done is open")
+			t.Error("Done is open, want it closed")
 		}
 		synctest.Wait()
 		require.Equal(t, "Err", lock.Err(), redlock.ErrLost)
@@ -143,6 +150,7 @@ func TestExtend_Lost(t *testing.T) {
 
 // Concurrent extensions of one lock run one after the other.
 func TestExtend_Concurrent(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(10*time.Millisecond, 0) })
@@ -162,6 +170,7 @@ func TestExtend_Concurrent(t *testing.T) {
 
 // ExtendBy adds to the remaining validity, and rejects a duration that is not positive.
 func TestExtendBy_AddsToRemaining(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second, Margin: time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		advance(3 * time.Second)
@@ -174,5 +183,32 @@ func TestExtendBy_AddsToRemaining(t *testing.T) {
 		for _, d := range []time.Duration{0, -1} {
 			requirelock.ConfigError(t, lock.ExtendBy(t.Context(), d), "d")
 		}
+	})
+}
+
+// ExtendBy reports a lock that a majority has lost, and ends it.
+func TestExtendBy_Lost(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		r.setKeys(-1, -1)
+		require.ErrorIs(t, lock.ExtendBy(t.Context(), time.Second), redlock.ErrLost)
+		requirelock.Ended(t, lock, redlock.ErrLost)
+	})
+}
+
+// Extend returns at its deadline.
+func TestExtend_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, _ *rig, lock *redlock.Lock) error {
+		return lock.Extend(ctx, 0)
+	})
+}
+
+// ExtendBy returns at its deadline.
+func TestExtendBy_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, _ *rig, lock *redlock.Lock) error {
+		return lock.ExtendBy(ctx, time.Second)
 	})
 }

@@ -41,6 +41,7 @@ func leadInTurn(leads *atomic.Pointer[func() int], servers ...int) {
 
 // A node votes with whichever master its address leads to.
 func TestFailover_AddressMoves(t *testing.T) {
+	t.Parallel()
 	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
 		at := 0
 		for _, next := range []int{3, 0, 3, 0} {
@@ -61,6 +62,7 @@ func TestFailover_AddressMoves(t *testing.T) {
 
 // A manager leaves a server that replies READONLY, and dials its address again.
 func TestFailover_ReadOnlyReplica(t *testing.T) {
+	t.Parallel()
 	behindAnAddress(t, func(t *testing.T, r *rig, leads *atomic.Pointer[func() int]) {
 		r.connect()
 		r.nodes[0].SetRole("slave")
@@ -77,6 +79,7 @@ func TestFailover_ReadOnlyReplica(t *testing.T) {
 
 // A server that has become a writable replica stops voting.
 func TestFailover_WritableReplica(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].SetRole("slave")
@@ -88,6 +91,7 @@ func TestFailover_WritableReplica(t *testing.T) {
 
 // A call succeeds if the address of a demoted master already leads to its successor.
 func TestFailover_DemotedMaster(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.connect()
 		r.net.Redirect("10.0.0.1:6379", r.net.Start(t, "10.0.0.9:6379"))
@@ -99,6 +103,7 @@ func TestFailover_DemotedMaster(t *testing.T) {
 
 // A demoted master gives no answer about a lock, although it would run a script that only reads.
 func TestFailover_StaleReads(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *redlock.Lock) error{
 		"IsHeld": func(ctx context.Context, _ *rig, l *redlock.Lock) error {
 			_, err := l.IsHeld(ctx)

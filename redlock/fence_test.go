@@ -68,7 +68,8 @@ func TestFence_Increases(t *testing.T) {
 				case 1:
 					node.SetDelay(time.Duration(rng.IntN(int(30*time.Millisecond))), 0)
 				case 2:
-					if node.Kill(); cfg.RestartGuard > 0 {
+					node.Kill()
+					if cfg.RestartGuard > 0 {
 						node.StartEmpty()
 					} else {
 						node.Start()
@@ -94,6 +95,7 @@ func TestFence_Increases(t *testing.T) {
 // The next holder has a higher fencing token whichever majority grants it, because the token is
 // written back to the nodes that proposed a lower one.
 func TestFence_OtherMajority(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advanceFences(r.nodes[0], time.Hour)
 		r.connect()
@@ -107,6 +109,7 @@ func TestFence_OtherMajority(t *testing.T) {
 
 // A lock keeps its fencing token through extension, renewal, repair and Resume.
 func TestFence_Stable(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), redlock.WithAutoRenew(), redlock.WithTTL(time.Minute))
 		fence := lock.Fence()
@@ -129,6 +132,7 @@ func TestFence_Stable(t *testing.T) {
 
 // Resume recovers the fencing token from any majority.
 func TestFence_ResumeNodeDown(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
 		"one that expires": redlock.WithTTL(time.Hour), "one without expiry": redlock.WithNoExpiry(),
 	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
@@ -149,6 +153,7 @@ func TestFence_ResumeNodeDown(t *testing.T) {
 
 // A caller-chosen token gets a higher fencing token each time it is used.
 func TestFence_ReusedToken(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		opts := []redlock.LockOption{redlock.WithToken("mine"), redlock.WithFence()}
 		first := r.mustLock(r.Manager, "a", opts...)
@@ -161,6 +166,7 @@ func TestFence_ReusedToken(t *testing.T) {
 
 // Locks with and without a fencing token exclude each other.
 func TestFence_ExcludesPlainLocks(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		other := r.newManager(redlock.Config{})
 		for _, opts := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
@@ -241,6 +247,7 @@ func TestFence_PausedHolder(t *testing.T) {
 
 // If too few nodes store the fencing token, the error reports the votes.
 func TestFence_NoQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advanceFences(r.nodes[0], time.Hour)
 		r.nodes[2].Set("a", "another's", 0)
@@ -262,6 +269,7 @@ func TestFence_NoQuorum(t *testing.T) {
 
 // A late grant does not change the fence while a node is down.
 func TestFence_LateGrantNodeDown(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		advanceFences(r.nodes[2], time.Hour)
 		r.connect()
@@ -280,6 +288,7 @@ func TestFence_LateGrantNodeDown(t *testing.T) {
 
 // After a loss of data, a caller that was slow to connect still gets a higher fencing token.
 func TestFence_SlowCallerAfterRestart(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		slow := r.newProcess(redlock.Config{})
 		slow.freeze()
@@ -296,6 +305,7 @@ func TestFence_SlowCallerAfterRestart(t *testing.T) {
 
 // A late grant with a higher fencing token does not change the lock's token.
 func TestFence_LateGrant(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
 		func(t *testing.T, r *rig, lost bool) {
 			advanceFences(r.nodes[2], time.Hour)

@@ -14,6 +14,7 @@ import (
 
 // ForceUnlock deletes the resource whatever its tokens are, and nothing else.
 func TestForceUnlock_AllTokens(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 4, func(t *testing.T, r *rig) {
 		for i, token := range []string{"one", "another", "one", "with a fence\x1f7"} {
 			r.nodes[i].Set("a", token, time.Duration(i)*time.Minute)
@@ -24,11 +25,14 @@ func TestForceUnlock_AllTokens(t *testing.T) {
 		}
 		r.requireKeys("a", 0)
 		r.requireKeys("ab", 1)
+		require.NoError(t, r.ForceUnlock(t.Context(), "ab"))
+		r.requireKeys("ab", 0)
 	})
 }
 
 // ForceUnlock does not delete the key of a holder that acquires after its read.
 func TestForceUnlock_SparesNextHolder(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setKeys(time.Minute, time.Minute, time.Minute)
@@ -36,7 +40,8 @@ func TestForceUnlock_SparesNextHolder(t *testing.T) {
 			scripts := 0
 			node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 				if c.Name == "EVALSHA" {
-					if scripts++; scripts == 2 { // the release
+					scripts++
+					if scripts == 2 { // the release
 						node.Set("a", "the next one", time.Minute)
 					}
 				}
@@ -52,6 +57,7 @@ func TestForceUnlock_SparesNextHolder(t *testing.T) {
 
 // ForceUnlock fails if no node replies to its read in time.
 func TestForceUnlock_ReadTimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setKeys(0, 0, 0)
@@ -70,6 +76,7 @@ func TestForceUnlock_ReadTimeout(t *testing.T) {
 
 // ForceUnlock deletes nothing after its context is done.
 func TestForceUnlock_Deadline(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setKeys(0, 0, 0)
@@ -82,6 +89,7 @@ func TestForceUnlock_Deadline(t *testing.T) {
 
 // ForceUnlock succeeds only if a majority confirms that the resource is gone.
 func TestForceUnlock_Quorum(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"dead": (*fakeredis.Node).Kill, "may not delete": func(node *fakeredis.Node) { node.Deny("del") },
 		"keeps no lock": func(node *fakeredis.Node) { node.Do("DEL", "a"); node.Do("RPUSH", "a", "no", "lock") },
@@ -97,6 +105,7 @@ func TestForceUnlock_Quorum(t *testing.T) {
 
 // ForceUnlock ends the manager's own lock at once, and notifies the waiters.
 func TestForceUnlock_OwnLock(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, kept := r.mustLock(r.Manager, "a", redlock.WithNoExpiry()), r.mustLock(r.Manager, "b")
 		won := r.lockAsync(r.newManager(rarePolling), "a")
@@ -112,6 +121,7 @@ func TestForceUnlock_OwnLock(t *testing.T) {
 
 // ForceUnlockAll takes its prefix literally, and deletes only keys that may be locks.
 func TestForceUnlockAll_Prefix(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		for _, prefix := range []string{"job:", "a*", "a?", "a[b]", `a\`, "[^a]", "*", "ü*", "a\n*"} {
 			for _, node := range r.nodes {
@@ -156,6 +166,7 @@ func TestForceUnlockAll_ManyResources(t *testing.T) {
 
 // A ForceUnlockAll that runs into its deadline does not blame the nodes.
 func TestForceUnlockAll_Interrupted(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]string{
 		"connecting": "PING", "dropping": "EVALSHA",
 	}, func(t *testing.T, r *rig, command string) {
@@ -176,6 +187,7 @@ func TestForceUnlockAll_Interrupted(t *testing.T) {
 
 // ForceUnlockAll ends with its deadline, even through a client that ignores it.
 func TestForceUnlockAll_Deadline(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()

@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"context"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -11,6 +12,7 @@ import (
 
 // ForEachMaster visits the other nodes when one is down, and names that one.
 func TestForEachMaster_DeadNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[1].Kill()
 		visited := make(chan string, 3)
@@ -20,5 +22,28 @@ func TestForEachMaster_DeadNode(t *testing.T) {
 		})
 		require.Equal(t, "failed node", require.ErrorAs[*redlock.NodeError](t, err).Node, nodeAddress(1))
 		require.Equal(t, "visits", len(visited), 2)
+	})
+}
+
+// ForEachMaster names the node for which its function failed.
+func TestForEachMaster_FunctionFails(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		err := r.ForEachMaster(t.Context(), func(node string, _ redis.UniversalClient) error {
+			if node == nodeAddress(2) {
+				return errWork
+			}
+			return nil
+		})
+		require.ErrorIs(t, err, errWork)
+		require.Equal(t, "failed node", require.ErrorAs[*redlock.NodeError](t, err).Node, nodeAddress(2))
+	})
+}
+
+// ForEachMaster returns at its deadline.
+func TestForEachMaster_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		return r.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error { return client.Ping(ctx).Err() })
 	})
 }

@@ -35,6 +35,7 @@ var scriptTexts = []struct{ name, text string }{
 
 // The commands and scripts that a node receives are those in testdata/wire.golden.
 func TestGolden_Wire(t *testing.T) {
+	t.Parallel()
 	tr := new(transcript)
 	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofOneNode(r) })
 	bubble(t, 3, wireConfig, func(_ *testing.T, r *rig) { tr.ofThreeNodes(r) })

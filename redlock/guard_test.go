@@ -36,6 +36,7 @@ func guardAndTTL(d time.Duration, prefix string) redlock.Config {
 
 // A node that has lost its data does not vote until every lock that it may have had has expired.
 func TestGuard_DataLoss(t *testing.T) {
+	t.Parallel()
 	for name, forget := range map[string]func(*fakeredis.Node){
 		"a restart without data": func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() },
 		"FLUSHALL":               (*fakeredis.Node).FlushAll,
@@ -75,6 +76,7 @@ func TestGuard_DataLoss(t *testing.T) {
 // Without RestartGuard, a node that loses its data can grant a lock that is held. This is what the
 // guard prevents.
 func TestGuard_Disabled(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[2].Kill()
 		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
@@ -140,6 +142,7 @@ func TestGuard_RollingRestart(t *testing.T) {
 
 // The quarantine begins with the restart, also while a manager on the application's clients is idle.
 func TestGuard_IdleClient(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		cfg := guardOf(10*time.Second, "")
 		for i := range r.nodes {
@@ -157,6 +160,7 @@ func TestGuard_IdleClient(t *testing.T) {
 
 // An idle manager leaves a Limiter's permits to the application.
 func TestGuard_Limiter(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		cfg := guardOf(time.Second, "")
 		client := r.newClient(redis.Options{})
@@ -171,6 +175,7 @@ func TestGuard_Limiter(t *testing.T) {
 
 // Until Admit completes the raising of a guard, no key outlasts the old one.
 func TestGuard_Raise(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, guardOf(time.Second, ""), func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
 		raised := r.newManager(guardOf(10*time.Second, ""))
@@ -188,6 +193,7 @@ func TestGuard_Raise(t *testing.T) {
 
 // Repair sets no key on a quarantined node.
 func TestGuard_Repair(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
@@ -201,6 +207,7 @@ func TestGuard_Repair(t *testing.T) {
 
 // A service waits for its own guard, and keeps its own longest TTL.
 func TestGuard_OtherService(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, guardOf(10*time.Second, "long:"), map[string]bool{"by time": false, "by Admit": true},
 		func(t *testing.T, r *rig, admit bool) {
 			short := r.newManager(guardOf(time.Second, "short:"))
@@ -218,6 +225,7 @@ func TestGuard_OtherService(t *testing.T) {
 
 // Short-lived managers share one quarantine.
 func TestGuard_ShortLivedManagers(t *testing.T) {
+	t.Parallel()
 	cfg := guardOf(10*time.Second, "")
 	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
 		for range 4 {
@@ -232,6 +240,7 @@ func TestGuard_ShortLivedManagers(t *testing.T) {
 
 // A restart does not complete the raising of a guard.
 func TestGuard_RaiseByRestart(t *testing.T) {
+	t.Parallel()
 	short := guardAndTTL(time.Second, "")
 	bubble(t, 3, short, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
@@ -254,6 +263,7 @@ func TestGuard_RaiseByRestart(t *testing.T) {
 
 // A node that lost its data rejects a repair on a connection that stayed open.
 func TestGuard_RejectsRepair(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
 		require.NoError(t, r.Admit(t.Context()))
 		lock := r.mustLock(r.Manager, "a")

@@ -80,6 +80,7 @@ func (slowLog) Handle(context.Context, slog.Record) error {
 // Each call is reported once, with its context, duration and error. Calls with invalid arguments are
 // not.
 func TestHooks_Calls(t *testing.T) {
+	t.Parallel()
 	var o hookRecorder
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
@@ -124,6 +125,7 @@ func TestHooks_Calls(t *testing.T) {
 
 // The events of a lock have its fencing token.
 func TestHooks_Fence(t *testing.T) {
+	t.Parallel()
 	var fences []uint64
 	record := func(e redlock.LockEvent) { fences = append(fences, e.Fence) }
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -138,6 +140,7 @@ func TestHooks_Fence(t *testing.T) {
 
 // Renewals, lost locks and nodes that go down or come up are reported.
 func TestHooks_Background(t *testing.T) {
+	t.Parallel()
 	var o hookRecorder
 	bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
@@ -169,6 +172,7 @@ func TestHooks_Background(t *testing.T) {
 
 // Each acquired lock is reported as released or lost exactly once.
 func TestHooks_OneEndPerLock(t *testing.T) {
+	t.Parallel()
 	var o hookRecorder
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		unlocked := r.mustLock(r.Manager, "unlocked")
@@ -210,6 +214,7 @@ func TestHooks_OneEndPerLock(t *testing.T) {
 
 // A hook may call the manager, and close it.
 func TestHooks_Reentrant(t *testing.T) {
+	t.Parallel()
 	var r *rig
 	var errs []error
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, rig *rig) {
@@ -235,7 +240,8 @@ func TestHooks_Blocking(t *testing.T) {
 	var renewed, acquired int
 	hooks := redlock.Hooks{
 		Acquired: func(e redlock.LockEvent) {
-			if acquired++; e.Resource == "blocks" {
+			acquired++
+			if e.Resource == "blocks" {
 				<-release
 			}
 		},
@@ -271,6 +277,7 @@ func TestHooks_Blocking(t *testing.T) {
 
 // A logger that blocks keeps no node from voting.
 func TestHooks_SlowLogger(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, (*fakeredis.Node).Kill)
@@ -284,6 +291,7 @@ func TestHooks_SlowLogger(t *testing.T) {
 
 // If Acquired panics, the lock is released and the panic reaches the caller.
 func TestHooks_Panic(t *testing.T) {
+	t.Parallel()
 	broken := redlock.Hooks{Acquired: func(redlock.LockEvent) { panic("in the hook") }}
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		defer func() {
@@ -294,4 +302,27 @@ func TestHooks_Panic(t *testing.T) {
 		}()
 		_, _ = r.Lock(t.Context(), "a", redlock.WithNoExpiry())
 	}, redlock.WithHooks(broken))
+}
+
+// Waited follows Acquired or Refused if the call had to wait, and only then.
+func TestHooks_Waited(t *testing.T) {
+	t.Parallel()
+	var o hookRecorder
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		o.drain()
+		r.setKeys(2 * time.Second)
+		_, err := r.Lock(t.Context(), "a", redlock.WithWait(time.Second))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		o.requireEvents(t, "refused a", "waited a")
+		require.Equal(t, "Duration", o.locks["waited"].Duration, time.Second)
+
+		_, err = r.Lock(t.Context(), "a")
+		require.NoError(t, err)
+		o.requireEvents(t, "acquired a", "waited a")
+
+		_, err = r.Lock(t.Context(), "b")
+		require.NoError(t, err)
+		o.requireEvents(t, "acquired b")
+	}, redlock.WithHooks(o.hooks()))
 }

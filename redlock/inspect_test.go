@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -14,6 +15,7 @@ import (
 
 // Inspect reports the holder according to the majority, and the state of each node.
 func TestInspect_Holder(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.newManager(redlock.Config{Owner: "worker"}), "a")
 		r.nodes[2].Do("DEL", "a")
@@ -34,6 +36,7 @@ func TestInspect_Holder(t *testing.T) {
 
 // The majority determines the token, the remaining time and the fencing token that Inspect reports.
 func TestInspect_Majority(t *testing.T) {
+	t.Parallel()
 	const s = time.Second
 	long := strings.Repeat("x", 2000)
 	for name, row := range map[string]struct {
@@ -72,6 +75,7 @@ func TestInspect_Majority(t *testing.T) {
 
 // Without a quorum, Inspect returns the replies that it has together with ErrNoQuorum.
 func TestInspect_NoQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setKeys(0, 0, 0)
 		r.nodes[0].Kill()
@@ -89,6 +93,7 @@ func TestInspect_NoQuorum(t *testing.T) {
 
 // Printing a State escapes unprintable text in every field, exactly once.
 func TestInspect_PrintEscapes(t *testing.T) {
+	t.Parallel()
 	for _, raw := range []string{"\x1b", "\n", "\x7f", "\u009b", "\u202e", "\xff"} {
 		text := raw + "[2J and some more text"
 		state := redlock.State{Resource: text, Token: text, Owner: text}
@@ -102,4 +107,26 @@ func TestInspect_PrintEscapes(t *testing.T) {
 	if got := fmt.Sprint(redlock.State{Resource: "café 1"}); !strings.HasPrefix(got, "{café 1 ") {
 		t.Errorf("State prints as %s, want printable text unchanged", got)
 	}
+}
+
+// Inspect returns at its deadline.
+func TestInspect_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		_, err := r.Inspect(ctx, "a")
+		return err
+	})
+}
+
+// Inspect reports a free resource as not locked, whatever else is held.
+func TestInspect_Free(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.mustLock(r.Manager, "a")
+		state, err := r.Inspect(t.Context(), "b")
+		require.NoError(t, err)
+		require.Equal(t, "Resource", state.Resource, "b")
+		require.Equal(t, "Locked", state.Locked, false)
+		require.Equal(t, "len(Nodes)", len(state.Nodes), 3)
+	})
 }

@@ -5,7 +5,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -22,6 +24,7 @@ func (c errHookContext) Err() error {
 
 // A call that races Unlock reports the release, and does not blame the nodes.
 func TestIsHeld_RacingUnlock(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		lock := r.mustLock(r.Manager, "a")
@@ -29,5 +32,42 @@ func TestIsHeld_RacingUnlock(t *testing.T) {
 		ctx := errHookContext{t.Context(), sync.OnceFunc(func() { r.mustUnlock(lock) })}
 		_, err := lock.IsHeld(ctx)
 		require.ErrorIs(t, err, redlock.ErrReleased)
+	})
+}
+
+// IsHeld is true while a majority has the lock. Otherwise it ends the lock with ErrLost.
+func TestIsHeld_Majority(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		r.setKeys(-1)
+		requirelock.Held(t, lock)
+		r.setKeys(-1, -1)
+		held, err := lock.IsHeld(t.Context())
+		require.Equal(t, "IsHeld", held, false)
+		require.ErrorIs(t, err, redlock.ErrLost)
+		requirelock.Ended(t, lock, redlock.ErrLost)
+	})
+}
+
+// Without a quorum, IsHeld fails and leaves the lock valid.
+func TestIsHeld_NoQuorum(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		each(r.nodes[:2], (*fakeredis.Node).Kill)
+		held, err := lock.IsHeld(t.Context())
+		require.Equal(t, "IsHeld", held, false)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.NoError(t, lock.Err())
+	})
+}
+
+// IsHeld returns at its deadline.
+func TestIsHeld_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, _ *rig, lock *redlock.Lock) error {
+		_, err := lock.IsHeld(ctx)
+		return err
 	})
 }

@@ -17,6 +17,7 @@ import (
 // The validity starts before the first request. It is the TTL that was sent, less clock drift and
 // Margin.
 func TestLease_Until(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{DriftFactor: 0.1, Margin: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
@@ -31,6 +32,7 @@ func TestLease_Until(t *testing.T) {
 
 // A local timer ends the lock at Until, without I/O and before its keys expire.
 func TestLease_Expiry(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		ctx := lock.Context(t.Context())
@@ -54,6 +56,7 @@ func TestLease_Expiry(t *testing.T) {
 
 // A nil or zero lock, as a mock returns it, behaves like one that has ended.
 func TestLease_ZeroLock(t *testing.T) {
+	t.Parallel()
 	for name, lock := range map[string]*redlock.Lock{"nil": nil, "zero": {}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -82,6 +85,7 @@ func TestLease_ZeroLock(t *testing.T) {
 
 // WithMaxHold ends a lock on time, however it is extended.
 func TestLease_MaxHold(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string][]redlock.LockOption{
 		"by its holder": nil, "by renewal": {redlock.WithAutoRenew()},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
@@ -93,7 +97,7 @@ func TestLease_MaxHold(t *testing.T) {
 				t.Fatalf("Extend = %v, want nil", err)
 			}
 		}
-		<-lock.Done()
+		require.Receive(t, "the end of the lock", lock.Done())
 		require.Equal(t, "time held", time.Since(start), 15*time.Second)
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 	})
@@ -101,6 +105,7 @@ func TestLease_MaxHold(t *testing.T) {
 
 // An expired lock is never released, because another process may have resumed it.
 func TestLease_ExpiredIsNotReleased(t *testing.T) {
+	t.Parallel()
 	for name, release := range map[string]func(r *rig, old *redlock.Lock) error{
 		"by its timer": func(_ *rig, old *redlock.Lock) error { return old.Err() },
 		"by an Unlock": func(r *rig, old *redlock.Lock) error { return old.Unlock(r.t.Context()) },
@@ -116,4 +121,34 @@ func TestLease_ExpiredIsNotReleased(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The context of a lock has the values of its parent, and is canceled with either of them.
+func TestLease_Context(t *testing.T) {
+	t.Parallel()
+	type key struct{}
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		parent, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, 17))
+		withParent, withLock := lock.Context(parent), lock.Context(t.Context())
+		require.Equal(t, "Value", withParent.Value(key{}), 17)
+
+		cancel()
+		require.ErrorIs(t, withParent.Err(), context.Canceled)
+		require.NoError(t, errors.Join(lock.Err(), withLock.Err()))
+
+		r.mustUnlock(lock)
+		require.ErrorIs(t, context.Cause(withLock), redlock.ErrReleased)
+	})
+}
+
+// The validity runs down with the clock.
+func TestLease_Remaining(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		before := lock.Remaining()
+		advance(3 * time.Second)
+		require.Equal(t, "Remaining", lock.Remaining(), before-3*time.Second)
+	})
 }

@@ -33,6 +33,7 @@ func requireListed(
 
 // List describes held locks, leftovers and the waiters of a semaphore in order, and omits the library's keys.
 func TestList_Describes(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		worker := r.newManager(redlock.Config{Owner: "worker"})
 		fenced := r.mustLock(worker, "b", redlock.WithFence())
@@ -63,6 +64,7 @@ func TestList_Describes(t *testing.T) {
 
 // A string without a generated token is counted, or listed by name if there is a reason. Its value never appears.
 func TestList_OtherStrings(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		for _, n := range r.nodes {
 			n.Set("app:cache", "secret@secret\x1f4711", time.Minute)
@@ -88,6 +90,7 @@ func TestList_OtherStrings(t *testing.T) {
 
 // The text after the @ of a value that resembles a token appears only if something else suggests a lock.
 func TestList_Lookalike(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		nodes        int
 		ttl          time.Duration
@@ -112,6 +115,7 @@ func TestList_Lookalike(t *testing.T) {
 
 // Glob characters are literal, a reserved prefix is an error, and printing quotes unprintable names.
 func TestList_Prefix(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		names := []string{"a*", "a?", "a[b]", `a\b`, "a\x1b"}
 		for _, name := range append(names, "ab") {
@@ -130,6 +134,7 @@ func TestList_Prefix(t *testing.T) {
 
 // A silent minority is named and waited for only once. Without a majority, the result comes with ErrNoQuorum.
 func TestList_Outage(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		const locks = 600 // several batches
 		for i := range locks {
@@ -155,6 +160,7 @@ func TestList_Outage(t *testing.T) {
 
 // List ends with its deadline, even through a client that ignores it.
 func TestList_Deadline(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()
@@ -162,5 +168,26 @@ func TestList_Deadline(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, "elapsed time", time.Since(start), 200*time.Millisecond)
 		advance(3 * time.Second)
+	})
+}
+
+// ListAll also reports the strings that List skips, within its prefix.
+func TestListAll_OtherStrings(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setKeys(0, 0, 0)
+		r.mustLock(r.Manager, "ab")
+		r.mustLock(r.Manager, "b")
+		requireListed(t, r.List, "a", "ab")
+		requireListed(t, r.ListAll, "a", "a", "ab")
+	})
+}
+
+// ListAll returns at its deadline.
+func TestListAll_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		_, err := r.ListAll(ctx, "")
+		return err
 	})
 }

@@ -11,14 +11,16 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // Each attempt has its own random token of 128 bits.
 func TestLock_TokenPerAttempt(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Set("a", "somebody's", 0)
-		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(4))
+		_, err := r.Lock(withTimeout(t, time.Minute), "a", redlock.WithAttempts(4))
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		seen := make(map[string]bool)
 		for _, c := range r.nodes[0].Commands() {
@@ -34,6 +36,7 @@ func TestLock_TokenPerAttempt(t *testing.T) {
 
 // Without a quorum, Lock retries for at least a second and then fails, as do the callers behind it.
 func TestLock_NoQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		each(r.nodes[:2], (*fakeredis.Node).Kill)
 		start := time.Now()
@@ -52,6 +55,7 @@ func TestLock_NoQuorum(t *testing.T) {
 
 // One grant, one refusal and one dead node count as contention, which Lock waits out.
 func TestLock_ContentionWithDeadNode(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Kill()
 		r.nodes[1].Set("a", "somebody", 5*time.Second)
@@ -64,6 +68,7 @@ func TestLock_ContentionWithDeadNode(t *testing.T) {
 
 // Any string is a lock, whatever its length.
 func TestLock_LongForeignValue(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, func(n *fakeredis.Node) { n.Set("a", strings.Repeat("x", 100_000), 5*time.Second) })
 		_, err := r.TryLock(t.Context(), "a")
@@ -108,4 +113,42 @@ func TestLock_CanceledLeavesNoKey(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Lock returns at its deadline.
+func TestLock_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		_, err := r.Lock(ctx, "b")
+		return err
+	})
+}
+
+// Lock waits for the holder to release. Its context bounds the wait, not the lock.
+func TestLock_WaitsForRelease(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		holder := r.mustLock(r.newManager(redlock.Config{}), "a")
+		time.AfterFunc(time.Second, func() { _ = holder.Unlock(t.Context()) })
+		start := time.Now()
+		lock, err := r.Lock(withTimeout(t, 2*time.Second), "a", redlock.WithTTL(time.Minute))
+		require.NoError(t, err)
+		requireAtLeast(t, "elapsed time", time.Since(start), time.Second)
+		advance(30 * time.Second)
+		requirelock.Held(t, lock)
+	})
+}
+
+// Config.Attempts and the retry delays determine when Lock gives up.
+func TestLock_ConfiguredRetries(t *testing.T) {
+	t.Parallel()
+	const delay = 700 * time.Millisecond
+	cfg := redlock.Config{Attempts: 3, RetryDelayMin: delay, RetryDelayMax: delay}
+	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
+		r.setKeys(-1, -1, -1)
+		start := time.Now()
+		_, err := r.Lock(withTimeout(t, 30*time.Second), "a")
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.Equal(t, "elapsed time", time.Since(start), 2*delay)
+	})
 }

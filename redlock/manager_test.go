@@ -42,6 +42,7 @@ var allCalls = map[string]func(*rig, *redlock.Lock) error{
 
 // Every call rejects a resource that cannot be a key before it connects.
 func TestManager_InvalidResource(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		for _, resource := range []string{"", strings.Repeat("x", 1025), "redlock:{x}"} {
 			_, tried := r.TryLock(t.Context(), resource)
@@ -59,6 +60,7 @@ func TestManager_InvalidResource(t *testing.T) {
 
 // Every call returns the error of a context that is done, together with the outcome if there is one.
 func TestManager_CanceledContext(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setKeys(0, 0, 0)
 		for name, err := range callAll(canceledContext(t), r.Manager) {
@@ -74,5 +76,19 @@ func TestManager_CanceledContext(t *testing.T) {
 		each(r.nodes, (*fakeredis.Node).Pause)
 		_, err = r.TryLock(withTimeout(t, 10*time.Millisecond), "b")
 		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrNoQuorum)
+	})
+}
+
+// requireDeadline requires that call returns DeadlineExceeded at its deadline while all nodes are
+// silent. The lock is on "a", and is held by the rig's manager.
+func requireDeadline(t *testing.T, call func(ctx context.Context, r *rig, lock *redlock.Lock) error) {
+	t.Helper()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		const deadline = 10 * time.Millisecond
+		lock := r.mustLock(r.Manager, "a")
+		each(r.nodes, (*fakeredis.Node).Pause)
+		start := time.Now()
+		require.ErrorIs(t, call(withTimeout(t, deadline), r, lock), context.DeadlineExceeded)
+		require.Equal(t, "elapsed time", time.Since(start), deadline)
 	})
 }

@@ -18,23 +18,24 @@ import (
 
 // newStubManager returns a manager on stub nodes that grant everything. Unlike those of a rig they
 // allocate nothing, so that all allocations are the library's.
-func newStubManager(t *testing.T, n int, pair func() (ours, theirs net.Conn)) *redlock.Manager {
+func newStubManager(t *testing.T, n int, pair func() (ours, theirs net.Conn, err error)) *redlock.Manager {
 	t.Helper()
-	cfg := redlock.Config{TTL: time.Hour, NodeTimeout: 10 * time.Second}
 	var dialing sync.Mutex
-	for i := range n {
-		dial := func(context.Context, string, string) (net.Conn, error) {
-			dialing.Lock()
-			defer dialing.Unlock()
-			ours, theirs := pair()
-			go serveStub(theirs)
-			return ours, nil
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		dialing.Lock()
+		defer dialing.Unlock()
+		ours, theirs, err := pair()
+		if err != nil {
+			return nil, err
 		}
-		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), Dialer: dial})
+		go serveStub(theirs)
+		return ours, nil
 	}
-	m, err := redlock.New(cfg)
-	require.NoError(t, err)
-	t.Cleanup(func() { m.Close(context.Background()) })
+	var cfg redlock.Config
+	for i := range n {
+		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), Dialer: dial, ConnectTimeout: require.Deadline})
+	}
+	m := newPatientManager(t, cfg)
 	require.NoError(t, m.Ping(t.Context()))
 	return m
 }
@@ -66,19 +67,18 @@ func TestMemory_Allocations(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // the deadlines of a net.Pipe allocate
 	require.NoError(t, err)
 	defer listener.Close()
-	m := newStubManager(t, 5, func() (ours, theirs net.Conn) {
+	m := newStubManager(t, 5, func() (ours, theirs net.Conn, err error) {
 		if ours, err = net.Dial("tcp", listener.Addr().String()); err == nil {
 			theirs, err = listener.Accept()
 		}
-		require.NoError(t, err)
-		return ours, theirs
+		return ours, theirs, err
 	})
 	type call = func(context.Context, string, ...redlock.LockOption) (*redlock.Lock, error)
-	for name, take := range map[string]call{"TryLock": m.TryLock, "Lock": m.Lock} {
+	for name, acquire := range map[string]call{"TryLock": m.TryLock, "Lock": m.Lock} {
 		least := math.Inf(1) // with the race detector a sync.Pool drops things at random
 		for range 40 {
 			least = min(least, testing.AllocsPerRun(1, func() {
-				lock, err := take(t.Context(), "a")
+				lock, err := acquire(t.Context(), "a")
 				if err == nil {
 					err = lock.Unlock(t.Context())
 				}
@@ -93,7 +93,10 @@ func TestMemory_Allocations(t *testing.T) {
 func TestMemory_RenewedLock(t *testing.T) {
 	const locks = 3000
 	synctest.Test(t, func(t *testing.T) {
-		m := newStubManager(t, 1, net.Pipe)
+		m := newStubManager(t, 1, func() (ours, theirs net.Conn, err error) {
+			ours, theirs = net.Pipe()
+			return ours, theirs, nil
+		})
 		before := heapInUse()
 		for i := range locks {
 			_, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew())

@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -13,60 +14,60 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
+// miniredisNode returns a node for server. Like newPatientManager, it waits for a slow machine.
+func miniredisNode(server *miniredis.Miniredis) redlock.Node {
+	return redlock.Node{Host: server.Addr(), ConnectTimeout: require.Deadline}
+}
+
 // onMiniredis runs test with a manager that has the address of a miniredis server, and with one
-// that has a go-redis client. Neither has any other setting.
-func onMiniredis(t *testing.T, test func(*testing.T, *miniredis.Miniredis, *redlock.Manager)) {
+// that has a go-redis client.
+func onMiniredis(t *testing.T, cfg redlock.Config, test func(*testing.T, *miniredis.Miniredis, *redlock.Manager)) {
 	t.Helper()
 	for _, name := range []string{"address", "client"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server := miniredis.RunT(t)
-			nodes, err := redlock.ParseNodes(server.Addr())
-			require.NoError(t, err)
+			cfg := cfg
+			cfg.Nodes = []redlock.Node{miniredisNode(server)}
 			if name == "client" {
-				client := redis.NewClient(&redis.Options{Addr: server.Addr()})
-				defer client.Close()
-				nodes[0] = redlock.Client(client)
+				client := redis.NewClient(&redis.Options{Addr: server.Addr(), ReadTimeout: require.Deadline})
+				t.Cleanup(func() { _ = client.Close() })
+				cfg.Nodes[0] = redlock.Client(client)
 			}
-			m, err := redlock.New(redlock.Config{Nodes: nodes})
-			require.NoError(t, err)
-			defer m.Close(t.Context())
-			test(t, server, m)
+			test(t, server, newPatientManager(t, cfg))
 		})
 	}
 }
 
 // Users test with miniredis, whose Lua differs from that of a server. The queue works there too.
 func TestMiniredis_Queue(t *testing.T) {
-	server := miniredis.RunT(t)
-	ctx := withTimeout(t, time.Minute)
-	open := func() *redlock.Manager {
-		m, err := redlock.Open(server.Addr())
-		require.NoError(t, err)
-		t.Cleanup(func() { m.Close(context.Background()) })
-		return m
-	}
-	holder, waiter := open(), open()
+	t.Parallel()
+	cfg := redlock.Config{Nodes: []redlock.Node{miniredisNode(miniredis.RunT(t))}}
+	holder, waiter := newPatientManager(t, cfg), newPatientManager(t, cfg)
+	ctx := t.Context()
 	for _, opts := range [][]redlock.LockOption{nil, {redlock.WithPermits(1)}} {
 		lock, err := holder.Lock(ctx, "a", opts...)
 		require.NoError(t, err)
-		done := make(chan error)
+		done := make(chan error, 1)
 		go func() { done <- waiter.Do(ctx, "a", noWork, opts...) }()
-		for state := (redlock.State{}); state.Waiting == 0 && err == nil; {
-			state, err = holder.Inspect(ctx, "a")
-		}
-		require.NoError(t, errors.Join(err, lock.Unlock(ctx), <-done))
+		require.Eventually(t, func() error {
+			if state, err := holder.Inspect(ctx, "a"); state.Waiting != 1 {
+				return fmt.Errorf("Inspect = %v, %v; want a waiter", state, err)
+			}
+			return nil
+		})
+		require.NoError(t, lock.Unlock(ctx))
+		require.NoError(t, require.Receive(t, "the waiter's Do", done))
 	}
 }
 
 // Lock takes a lock whose key has expired on the server, although its manager has not noticed.
 func TestMiniredis_FastForward(t *testing.T) {
+	t.Parallel()
 	server := miniredis.RunT(t)
-	m, err := redlock.Open(server.Addr())
-	require.NoError(t, err)
-	defer m.Close(t.Context())
+	m := newPatientManager(t, redlock.Config{Nodes: []redlock.Node{miniredisNode(server)}})
 	for range 2 {
-		_, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour), redlock.WithWait(time.Second))
+		_, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour), redlock.WithWait(require.Deadline))
 		require.NoError(t, err)
 		server.FastForward(2 * time.Hour)
 	}
@@ -75,7 +76,7 @@ func TestMiniredis_FastForward(t *testing.T) {
 // A lock is a key that a test can read, with the token as its value and the lock's TTL.
 func TestMiniredis_Lifecycle(t *testing.T) {
 	t.Parallel()
-	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
+	onMiniredis(t, redlock.Config{}, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		ctx := t.Context()
 		lock, err := m.Lock(ctx, "a", redlock.WithTTL(time.Hour))
 		require.NoError(t, errors.Join(err, m.Ping(ctx)))
@@ -98,7 +99,7 @@ func TestMiniredis_Lifecycle(t *testing.T) {
 // Fencing tokens grow, also across an expiry.
 func TestMiniredis_Fence(t *testing.T) {
 	t.Parallel()
-	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
+	onMiniredis(t, redlock.Config{}, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		var last uint64
 		for range 3 {
 			lock, err := m.TryLock(t.Context(), "a", redlock.WithFence(), redlock.WithTTL(time.Hour))
@@ -116,22 +117,24 @@ func TestMiniredis_Fence(t *testing.T) {
 // Do releases the lock, and its renewal notices a key that FastForward has expired.
 func TestMiniredis_Do(t *testing.T) {
 	t.Parallel()
-	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
+	cfg := redlock.Config{RenewInterval: 20 * time.Millisecond}
+	onMiniredis(t, cfg, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		require.NoError(t, m.Do(t.Context(), "a", noWork))
 		require.Equal(t, "EXISTS a after Do", server.Exists("a"), false)
-		err := m.Do(withTimeout(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			server.FastForward(time.Hour)
+		err := m.Do(withTimeout(t, require.Deadline), "a", func(ctx context.Context, _ *redlock.Lock) error {
+			server.FastForward(2 * time.Hour)
 			<-ctx.Done()
+			require.ErrorIs(t, context.Cause(ctx), redlock.ErrLost)
 			return nil
-		}, redlock.WithTTL(3*time.Second))
-		require.ErrorIs(t, err, redlock.ErrNotHeld)
+		})
+		require.ErrorIs(t, err, redlock.ErrLost)
 	})
 }
 
 // FastForward does not move the holder's clock, so the holder notices only at its next request.
 func TestMiniredis_HolderClock(t *testing.T) {
 	t.Parallel()
-	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
+	onMiniredis(t, redlock.Config{}, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		ctx := t.Context()
 		for name, request := range map[string]func(*redlock.Lock) error{
 			"Extend": func(l *redlock.Lock) error { return l.Extend(ctx, 0) },
@@ -156,9 +159,7 @@ func TestMiniredis_HolderClock(t *testing.T) {
 func TestMiniredis_ServerClock(t *testing.T) {
 	t.Parallel()
 	server := miniredis.RunT(t)
-	m, err := redlock.Open(server.Addr())
-	require.NoError(t, err)
-	defer m.Close(t.Context())
+	m := newPatientManager(t, redlock.Config{Nodes: []redlock.Node{miniredisNode(server)}})
 	lock, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour))
 	require.NoError(t, errors.Join(err, lock.Detach()))
 	server.SetTTL("a", time.Nanosecond)
@@ -173,8 +174,9 @@ func TestMiniredis_ServerClock(t *testing.T) {
 func TestMiniredis_Settings(t *testing.T) {
 	t.Parallel()
 	node := func(replicas int) redlock.Node {
-		server := miniredis.RunT(t)
-		return redlock.Node{Host: server.Host(), Port: server.Server().Addr().Port, Replicas: replicas}
+		n := miniredisNode(miniredis.RunT(t))
+		n.Replicas = replicas
+		return n
 	}
 	for name, c := range map[string]struct {
 		cfg  redlock.Config
@@ -182,21 +184,19 @@ func TestMiniredis_Settings(t *testing.T) {
 	}{
 		"quorum":       {redlock.Config{Nodes: []redlock.Node{node(0), node(0), node(0)}}, nil},
 		"Replicas":     {redlock.Config{Nodes: []redlock.Node{node(1)}}, redlock.ErrNoQuorum},
-		"RestartGuard": {redlock.Config{Nodes: []redlock.Node{node(0)}, RestartGuard: time.Minute}, redlock.ErrNoQuorum},
+		"RestartGuard": {redlock.Config{Nodes: []redlock.Node{node(0)}, RestartGuard: time.Hour}, redlock.ErrNoQuorum},
 	} {
-		m, err := redlock.New(c.cfg)
-		require.NoError(t, err)
-		if _, err := m.TryLock(t.Context(), "a"); !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", name, err, c.want)
-		}
-		m.Close(t.Context())
+		t.Run(name, func(t *testing.T) {
+			_, err := newPatientManager(t, c.cfg).TryLock(t.Context(), "a")
+			require.ErrorIs(t, err, c.want)
+		})
 	}
 }
 
 // A failing server is an outage, not contention.
 func TestMiniredis_Outage(t *testing.T) {
 	t.Parallel()
-	onMiniredis(t, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
+	onMiniredis(t, redlock.Config{}, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		require.NoError(t, m.Ping(t.Context()))
 		server.SetError("ERR broken")
 		_, err := m.TryLock(t.Context(), "a")

@@ -15,6 +15,7 @@ import (
 
 // The defaults are the documented ones.
 func TestNew_Defaults(t *testing.T) {
+	t.Parallel()
 	host, _ := os.Hostname()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
@@ -32,6 +33,7 @@ func TestNew_Defaults(t *testing.T) {
 
 // New accepts each setting up to its bound.
 func TestNew_Bounds(t *testing.T) {
+	t.Parallel()
 	for _, cfg := range []redlock.Config{
 		{TTL: 2*time.Millisecond + 1}, // rounded up
 		{Margin: 9898*time.Millisecond - 1}, {RenewInterval: 4949 * time.Millisecond}, {DriftFactor: 0.9},
@@ -46,6 +48,7 @@ func TestNew_Bounds(t *testing.T) {
 
 // New warns about an even number of nodes.
 func TestNew_EvenNodes(t *testing.T) {
+	t.Parallel()
 	for n := 1; n <= 5; n++ {
 		var log strings.Builder
 		nodes := []redlock.Node{{Host: "a"}, {Host: "b"}, {Host: "c"}, {Host: "d"}, {Host: "e"}}[:n]
@@ -58,6 +61,7 @@ func TestNew_EvenNodes(t *testing.T) {
 
 // Settings that cannot work on a cluster are rejected with the reason.
 func TestNew_InvalidCluster(t *testing.T) {
+	t.Parallel()
 	for input, cause := range map[string]string{
 		`"redis+cluster://:hush@a/1"`:                   "only database",
 		`"redis+cluster://a?master=m"`:                  "its own failover",
@@ -80,4 +84,17 @@ func TestNew_InvalidCluster(t *testing.T) {
 		}
 		requireConfigCause(t, input, err, cause)
 	}
+}
+
+// Config.KeyPrefix, TTL and Owner determine the key that the nodes store.
+func TestNew_KeySettings(t *testing.T) {
+	t.Parallel()
+	cfg := redlock.Config{KeyPrefix: "app:", TTL: time.Minute, Owner: "billing"}
+	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		require.Equal(t, "Resource", lock.Resource(), "a")
+		require.Equal(t, "PTTL app:a", r.nodes[0].PTTL("app:a"), time.Minute)
+		_, owner, _ := strings.Cut(r.nodes[0].Get("app:a"), "@")
+		require.Equal(t, "owner in the token", owner, "billing")
+	})
 }

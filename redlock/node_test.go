@@ -14,6 +14,7 @@ import (
 // A replica, a second address of one server and a server that rejects the password do not vote, and
 // Ping reports why.
 func TestNode_Ineligible(t *testing.T) {
+	t.Parallel()
 	for name, row := range map[string]struct {
 		set    func(r *rig)
 		phrase string
@@ -44,6 +45,7 @@ func TestNode_Ineligible(t *testing.T) {
 
 // Of two nodes that are one server, the second may vote once the first is gone.
 func TestNode_DuplicateServer(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[1].SetRunID(r.nodes[0].RunID())
@@ -59,6 +61,7 @@ func TestNode_DuplicateServer(t *testing.T) {
 
 // A server that does not report its run ID votes, with a single warning.
 func TestNode_NoRunID(t *testing.T) {
+	t.Parallel()
 	var log strings.Builder
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("info")

@@ -45,6 +45,7 @@ func firstScript(node *fakeredis.Node, action fakeredis.Action) {
 
 // No single reset leaves a key without expiry, also if NodeTimeout disables retries.
 func TestNoExpiry_ConnectionReset(t *testing.T) {
+	t.Parallel()
 	const scripts = 4 // acquire, persist, retire and release
 	for k := 1; k <= scripts; k++ {
 		for _, executed := range []bool{false, true} {
@@ -75,6 +76,7 @@ func TestNoExpiry_ConnectionReset(t *testing.T) {
 
 // An outage that begins when a new lock's expiry is removed leaves no permanent key.
 func TestNoExpiry_Outage(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(n *fakeredis.Node) (heal func()){
 		"lost replies": func(n *fakeredis.Node) func() { n.DropReplies(true); return func() { n.DropReplies(false) } },
 		"stall":        func(n *fakeredis.Node) func() { n.Stall(true); return func() { n.Stall(false) } },
@@ -109,6 +111,7 @@ func TestNoExpiry_Outage(t *testing.T) {
 
 // A call that is canceled while a distant server removes the expiry leaves no key.
 func TestNoExpiry_CanceledAcquire(t *testing.T) {
+	t.Parallel()
 	for _, delay := range []time.Duration{time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
 			onBothTransports(t, 1, func(t *testing.T, r *rig) {
@@ -126,6 +129,7 @@ func TestNoExpiry_CanceledAcquire(t *testing.T) {
 
 // The repeated release of a lock without expiry never deletes the key of the token's next user.
 func TestNoExpiry_SparesNextUser(t *testing.T) {
+	t.Parallel()
 	for k := 1; k <= 3; k++ {
 		t.Run(fmt.Sprint(k), func(t *testing.T) {
 			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -150,6 +154,7 @@ func TestNoExpiry_SparesNextUser(t *testing.T) {
 
 // The retries of a failed Unlock stop when the manager takes the lock over, and so spare its next user.
 func TestNoExpiry_Takeover(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{Reply: "-BUSY Redis is busy running a script\r\n"})
@@ -165,6 +170,7 @@ func TestNoExpiry_Takeover(t *testing.T) {
 
 // The token's next user is kept out while a delayed release may still reach its key.
 func TestNoExpiry_DelayedRelease(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{Delay: 2500 * time.Millisecond})
@@ -177,6 +183,7 @@ func TestNoExpiry_DelayedRelease(t *testing.T) {
 
 // Successive uses of a token do not leave keys without expiry that add up to a majority.
 func TestNoExpiry_Leftovers(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", permanentJob...)
 		r.nodes[0].Kill()
@@ -198,6 +205,7 @@ func TestNoExpiry_Leftovers(t *testing.T) {
 // A lock without expiry ends up without a TTL on every node, cannot be extended, and is released by
 // Unlock.
 func TestNoExpiry_Persisted(t *testing.T) {
+	t.Parallel()
 	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[3].Set("a", "thief", time.Second)
@@ -218,6 +226,7 @@ func TestNoExpiry_Persisted(t *testing.T) {
 
 // If no majority removes the expiry, the acquire fails and its keys are released.
 func TestNoExpiry_PersistDenied(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Deny("persist") })
 		_, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry())
@@ -229,6 +238,7 @@ func TestNoExpiry_PersistDenied(t *testing.T) {
 
 // A key without expiry is released however long its node is down.
 func TestNoExpiry_LongOutage(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
 		"a token of its own": {redlock.WithNoExpiry()}, "a given token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
@@ -247,6 +257,7 @@ func TestNoExpiry_LongOutage(t *testing.T) {
 
 // A lock without expiry also works through go-redis clients.
 func TestNoExpiry_Client(t *testing.T) {
+	t.Parallel()
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		advance(time.Minute)
@@ -262,6 +273,7 @@ func TestNoExpiry_Client(t *testing.T) {
 // A key without expiry from an earlier use of a token is released however late its node accepts the
 // release.
 func TestNoExpiry_EarlierUseOfToken(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		refuse := func(line string) {
 			r.nodes[2].FailWith("set", line)

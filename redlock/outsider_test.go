@@ -40,6 +40,7 @@ var refusals = map[string]func(*rig){
 
 // Without the queue, a release still wakes a waiter at once.
 func TestFallback_Notifies(t *testing.T) {
+	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{"lock": nil, "permit": {redlock.WithPermits(1)}} {
 		t.Run(name, func(t *testing.T) {
 			forEachCase(t, 3, rarePolling, refusals, func(_ *testing.T, r *rig, refuse func(*rig)) {
@@ -56,6 +57,7 @@ func TestFallback_Notifies(t *testing.T) {
 
 // A refusal is logged once, and the queue is used once it is allowed.
 func TestFallback_Recovers(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		var log strings.Builder
 		m := r.newManager(rarePolling, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
@@ -76,6 +78,7 @@ func TestFallback_Recovers(t *testing.T) {
 
 // Without the queue, nobody starves: neither a distant process nor one beside a manager with many callers.
 func TestFallback_NoStarvation(t *testing.T) {
+	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{"lock": nil, "permits": {redlock.WithPermits(2)}} {
 		t.Run(name, func(t *testing.T) {
 			forEachCase(t, 3, redlock.Config{}, refusals, func(t *testing.T, r *rig, refuse func(*rig)) {
@@ -137,6 +140,7 @@ func (o *outsider) poll(ctx context.Context, rest time.Duration) {
 
 // A distant process of an earlier version gets turns while the queue is never empty.
 func TestOutsider_Subscriber(t *testing.T) {
+	t.Parallel()
 	for _, processes := range []int{1, 4} {
 		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 			c := &contest{r: r, hold: 20 * time.Millisecond}
@@ -163,6 +167,7 @@ func TestOutsider_Subscriber(t *testing.T) {
 
 // A library that only polls gets turns while the queue is never empty, once it has been seen.
 func TestOutsider_Poller(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := &contest{r: r, hold: 50 * time.Millisecond}
 		ctx := withTimeout(t, 20*time.Second)
@@ -180,6 +185,7 @@ func TestOutsider_Poller(t *testing.T) {
 
 // A waiter finds the gaps between the holds of a library that announces no release.
 func TestOutsider_SilentHolder(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -198,6 +204,7 @@ func TestOutsider_SilentHolder(t *testing.T) {
 
 // Repeated offers and local releases do not prolong a pause.
 func TestOutsider_PauseEnds(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *contest){
 		"impatient process": func(ctx context.Context, r *rig, c *contest) {
 			c.loop(ctx, r.newManager(redlock.Config{}), redlock.WithWait(100*time.Millisecond))
@@ -228,6 +235,7 @@ func TestOutsider_PauseEnds(t *testing.T) {
 
 // A holder with a token of its own choice is not taken for another library.
 func TestOutsider_GivenToken(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		held := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
 		c := &contest{r: r, hold: 10 * time.Millisecond}

@@ -31,6 +31,7 @@ func durationParameter(key string) func(string) (time.Duration, error) {
 
 // A duration means the same everywhere.
 func TestParseDuration_Valid(t *testing.T) {
+	t.Parallel()
 	for want, texts := range map[time.Duration][]string{
 		time.Microsecond:       {"1us", "1µs", "1μs", "1000ns"},
 		500 * time.Millisecond: {"0.5", ".5", "+.5s", "500ms", "500MS", "500 milliseconds"},
@@ -53,6 +54,7 @@ func TestParseDuration_Valid(t *testing.T) {
 
 // Ambiguous text is rejected everywhere, with the cause.
 func TestParseDuration_Invalid(t *testing.T) {
+	t.Parallel()
 	for cause, texts := range map[string][]string{
 		"no unit":        {"1 5s", "1m30", "1 000ms", "1.5.5s", "1 5"},
 		"months":         {"1M", "1M 2d", "1mo", "2 years"},

@@ -17,6 +17,7 @@ import (
 
 // Nodes, clients and URIs can be mixed in one list.
 func TestParseNodes_MixedForms(t *testing.T) {
+	t.Parallel()
 	client := unusedClient("c:1")
 	nodes, err := redlock.ParseNodes([]any{
 		redlock.Addr("a", 1), &redlock.Node{Host: "b"}, client, redlock.Client(client), "redis://d",
@@ -30,6 +31,7 @@ func TestParseNodes_MixedForms(t *testing.T) {
 
 // A failover URI selects the same servers and credentials as in go-redis.
 func TestParseNodes_FailoverURI(t *testing.T) {
+	t.Parallel()
 	const uri = "rediss://su:sp@a:1/2?addr=b:2&master_name=m&username=u&password=p&addr=c:3"
 	o, err := redis.ParseFailoverURL(uri)
 	require.NoError(t, err)
@@ -44,6 +46,7 @@ func TestParseNodes_FailoverURI(t *testing.T) {
 
 // Every form of a cluster yields one node with its seeds, and survives encoding.
 func TestParseNodes_Cluster(t *testing.T) {
+	t.Parallel()
 	for input, seeds := range map[string]string{
 		"redis+cluster://a":                  "a:6379",
 		"redis+cluster://a:1,[::1]:2/0":      "a:1 [::1]:2",
@@ -68,6 +71,7 @@ func TestParseNodes_Cluster(t *testing.T) {
 
 // A wrapper hides neither a cluster client nor a Ring.
 func TestParseNodes_WrappedClient(t *testing.T) {
+	t.Parallel()
 	type inner struct{ redis.UniversalClient }
 	type outer struct{ *inner }
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
@@ -91,6 +95,7 @@ func TestParseNodes_WrappedClient(t *testing.T) {
 
 // Text that would yield the wrong nodes is rejected with the cause.
 func TestParseNodes_WrongQuorum(t *testing.T) {
+	t.Parallel()
 	for cause, inputs := range map[string][]string{
 		"a port is not": {
 			"a 7001\nb 7002\nc 7003", "a.b\t7001", "a,7001\r\nb,7002", "a :7001", "a: 7001", "a : 7001",
@@ -122,6 +127,7 @@ func TestParseNodes_WrongQuorum(t *testing.T) {
 
 // Valid lists that resemble the rejected ones keep their length.
 func TestParseNodes_Count(t *testing.T) {
+	t.Parallel()
 	for input, want := range map[string]int{
 		"a b:1 redis://c": 3, ":1 :2 :3": 3, "[::1]:1 [::1]:2": 2, "a b\nc d": 4, "/a.sock /b.sock": 2,
 		"a?master=m b?master=n": 2, "redis://a, b, c?master_name=m": 1, `{"host":"a","host":"a"}`: 1,
@@ -137,6 +143,7 @@ func TestParseNodes_Count(t *testing.T) {
 
 // One trailing comma changes nothing, and a password keeps its own.
 func TestParseNodes_TrailingComma(t *testing.T) {
+	t.Parallel()
 	for _, format := range []string{
 		"redis://a:6379%s", "a,b %s\n", "redis://a/1,redis://b%s", "redis://a,b?master=m%s", "/a.sock%s",
 		"redis+cluster://a,b%s", `["redis://a%s"]`,
@@ -154,6 +161,7 @@ func TestParseNodes_TrailingComma(t *testing.T) {
 
 // Quotes and brackets change neither the nodes nor their number.
 func TestParseNodes_Punctuation(t *testing.T) {
+	t.Parallel()
 	for _, pair := range [][2]string{
 		{"a:1", "b:2"}, {"redis://a:1", "redis://b:2"}, {"redis://:p@a/1", "rediss://u:p@b"}, {"[::1]:1", "[::2]"},
 		{"10.0.0.1", "b"}, {"/a.sock", "/b.sock"}, {"redis+sentinel://a,b/m", "redis+cluster://c,d"},
@@ -175,6 +183,7 @@ func TestParseNodes_Punctuation(t *testing.T) {
 
 // A list that is not certain is rejected with the form to use.
 func TestParseNodes_ListForm(t *testing.T) {
+	t.Parallel()
 	for cause, inputs := range map[string][]string{
 		"write a list as": {
 			"[a:1, b:2", `"a:1, b:2`, `"a:1", "b:2`, "“a:1”, “b:2”", `[\"a:1\", \"b:2\"]`, "{a:1, b:2}", "[[a, 1], [b, 2]]",
@@ -194,6 +203,7 @@ func TestParseNodes_ListForm(t *testing.T) {
 
 // A URI with a Sentinel scheme is one node, the same as with a master parameter.
 func TestParseNodes_SentinelScheme(t *testing.T) {
+	t.Parallel()
 	for text, same := range map[string]string{
 		"redis+sentinel://h/m":                                 "redis://h:26379?master=m",
 		"REDIS+SENTINEL://u:p@a:1,b/m/2/":                      "redis://u:p@a:1,b:26379/2?master=m",
@@ -214,6 +224,7 @@ func TestParseNodes_SentinelScheme(t *testing.T) {
 
 // A Sentinel URI whose meaning is not certain is rejected with the form to use.
 func TestParseNodes_SentinelForm(t *testing.T) {
+	t.Parallel()
 	for cause, inputs := range map[string][]string{
 		"use redis+sentinel://": {
 			"sentinel://:hush@a:26379/0;sentinel://:hush@b:26379/0", "sentinel://a/m", "redis+sentinel://:hush@a,b",

@@ -116,6 +116,7 @@ func requireRecovery(r *rig, m *redlock.Manager) {
 
 // While its server stays demoted, a manager opens few connections. It follows the address when that moves.
 func TestPool_Demoted(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 2, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
@@ -133,6 +134,7 @@ func TestPool_Demoted(t *testing.T) {
 // While writes are paused, a manager blocks at most five connections and never the application's last
 // one. Afterwards it recovers, and falls silent.
 func TestPool_PausedWrites(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		unpaused := make(chan struct{})
@@ -166,6 +168,7 @@ func TestPool_PausedWrites(t *testing.T) {
 
 // A frozen server costs the application none of its idle connections beyond the budget.
 func TestPool_Frozen(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
@@ -185,6 +188,7 @@ func TestPool_Frozen(t *testing.T) {
 
 // After a NAT has dropped all connections, one stall is enough to replace them.
 func TestPool_DroppedConnections(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
@@ -208,6 +212,7 @@ func TestPool_DroppedConnections(t *testing.T) {
 
 // While the application uses all connections, a call waits for one. It does not take the node down.
 func TestPool_Busy(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]redis.Options{
 		"PoolSize":       {PoolSize: 4, PipelinePoolSize: -1},
 		"MaxActiveConns": {PoolSize: 10, MaxActiveConns: 4, PipelinePoolSize: -1},
@@ -228,6 +233,7 @@ func TestPool_Busy(t *testing.T) {
 
 // Dead connections do not pile up in a client that has no timeout.
 func TestPool_NoTimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		a := newApplication(r, redis.Options{PoolSize: 10, PipelinePoolSize: -1, ReadTimeout: -1})
 		for range 20 {
@@ -241,6 +247,7 @@ func TestPool_NoTimeout(t *testing.T) {
 
 // Calls and renewed locks survive the silent loss of all pooled connections.
 func TestPool_AllDead(t *testing.T) {
+	t.Parallel()
 	for _, idle := range []int{1, 2, 4, 10} {
 		for _, what := range []string{"do", "hold"} {
 			t.Run(fmt.Sprint(what, idle), func(t *testing.T) {
@@ -262,6 +269,7 @@ func TestPool_AllDead(t *testing.T) {
 
 // The first call after a restart succeeds, however many broken connections the pool has.
 func TestPool_AfterRestart(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
 		fillPool(r, useClient(r, redis.Options{}), 10)
 		r.connect()

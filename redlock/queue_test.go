@@ -98,6 +98,7 @@ func handOverTime(opts []redlock.LockOption) time.Duration {
 
 // Processes are served in the order of their arrival, each without delay.
 func TestQueue_Order(t *testing.T) {
+	t.Parallel()
 	behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		for _, next := range enqueue(r, 12, opts...) {
 			advance(300 * time.Millisecond) // some poll meanwhile
@@ -108,6 +109,7 @@ func TestQueue_Order(t *testing.T) {
 
 // The offer of a permit may be slower than the notification of its release. The order holds.
 func TestQueue_LateOffer(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, rarePolling, func(_ *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		permit := redlock.WithPermits(1)
@@ -128,6 +130,7 @@ func TestQueue_LateOffer(t *testing.T) {
 
 // Canceled waiters cost nothing, and killed ones a round trip however many they are.
 func TestQueue_GoneWaiters(t *testing.T) {
+	t.Parallel()
 	for name, fate := range map[string]func(queued){
 		"canceled": func(q queued) { q.cancel() },
 		"killed":   func(q queued) { q.kill() },
@@ -149,6 +152,7 @@ func TestQueue_GoneWaiters(t *testing.T) {
 
 // A waiter that gives up while the lock is on its way to it passes it on.
 func TestQueue_CanceledAtTurn(t *testing.T) {
+	t.Parallel()
 	for delay := time.Duration(0); delay < 3*rtt; delay += rtt / 4 {
 		behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 			all := enqueue(r, 2, opts...)
@@ -165,6 +169,7 @@ func TestQueue_CanceledAtTurn(t *testing.T) {
 
 // Frozen waiters, wherever they are in the queue, cost 1.5s in total. The others keep their order.
 func TestQueue_FrozenWaiters(t *testing.T) {
+	t.Parallel()
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		var live []queued
 		for i, q := range enqueue(r, 30, opts...) {
@@ -183,6 +188,7 @@ func TestQueue_FrozenWaiters(t *testing.T) {
 
 // A frozen waiter is also removed if every other caller gives up before its first poll.
 func TestQueue_FrozenBeforeImpatient(t *testing.T) {
+	t.Parallel()
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		enqueue(r, 1, opts...)[0].freeze()
 		m := r.newManager(rarePolling)
@@ -200,6 +206,7 @@ func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 
 // If the offer that follows a reset has no effect either, the next reset does not wait for a periodic poll.
 func TestQueue_OfferLostAfterReset(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		n := r.nodes[0]
 		held := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
@@ -218,6 +225,7 @@ func TestQueue_OfferLostAfterReset(t *testing.T) {
 
 // The loss of the queue or of notifications costs the order and one poll.
 func TestQueue_Loss(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*fakeredis.Node){
 		"messages": func(n *fakeredis.Node) { n.SetMute(true) },
 		"queue":    func(n *fakeredis.Node) { each(queueKeys(n), func(key string) { n.Do("DEL", key) }) },
@@ -246,6 +254,7 @@ func TestQueue_Loss(t *testing.T) {
 
 // A failed minority costs neither order nor time.
 func TestQueue_FailedMinority(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*fakeredis.Node){
 		"dead": (*fakeredis.Node).Kill, "silent": (*fakeredis.Node).Pause, "empty": (*fakeredis.Node).StartEmpty,
 	} {
@@ -269,6 +278,7 @@ func queueKeys(n *fakeredis.Node) []string {
 
 // An uncontended lock or permit creates no queue, nor do short holds within one manager.
 func TestQueue_Uncontended(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
@@ -300,6 +310,7 @@ func TestQueue_Uncontended(t *testing.T) {
 
 // A queue disappears with its last waiter, or expires if they are killed.
 func TestQueue_Cleanup(t *testing.T) {
+	t.Parallel()
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		wantQueues := func(want int) {
 			t.Helper()
@@ -320,6 +331,7 @@ func TestQueue_Cleanup(t *testing.T) {
 
 // The next waiter gets the lock however a holder from the queue has lost it.
 func TestQueue_HolderEnds(t *testing.T) {
+	t.Parallel()
 	const ttl = 600 * time.Millisecond
 	type ending = func(r *rig, holder queued, held *redlock.Lock) (limit time.Duration)
 	forEachCase(t, 3, rarePolling, map[string]ending{
@@ -382,6 +394,7 @@ func (c *contest) loop(ctx context.Context, m *redlock.Manager, opts ...redlock.
 
 // The cost of an acquisition does not grow with the waiters, and distance gives nobody an advantage.
 func TestQueue_Cost(t *testing.T) {
+	t.Parallel()
 	for _, processes := range []int{2, 8, 64} {
 		t.Run(fmt.Sprint(processes), func(t *testing.T) {
 			t.Parallel()
@@ -410,6 +423,7 @@ func TestQueue_Cost(t *testing.T) {
 
 // A manager whose callers all give up before their turn keeps its place for the later ones.
 func TestQueue_ImpatientCallers(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		c := &contest{r: r, hold: 50 * time.Millisecond}
@@ -432,6 +446,7 @@ func TestQueue_ImpatientCallers(t *testing.T) {
 
 // A caller that waits behind its own manager's holder is not overtaken by a later process.
 func TestQueue_LocalWaiter(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
@@ -446,6 +461,7 @@ func TestQueue_LocalWaiter(t *testing.T) {
 
 // TryLock takes a free lock although others wait, unless it is told not to.
 func TestQueue_Barging(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
@@ -460,6 +476,7 @@ func TestQueue_Barging(t *testing.T) {
 
 // Inspect lists the live waiters in order, without the holder.
 func TestQueue_Inspect(t *testing.T) {
+	t.Parallel()
 	behindEachHolder(t, func(t *testing.T, r *rig, _ *redlock.Lock, opts []redlock.LockOption) {
 		all := enqueue(r, 4, opts...)
 		all[0].cancel()
@@ -474,6 +491,7 @@ func TestQueue_Inspect(t *testing.T) {
 
 // A queue that is too long for one reply is counted in full.
 func TestQueue_InspectMany(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		cfg := rarePolling
 		cfg.Owner = strings.Repeat("x", 256)

@@ -15,6 +15,7 @@ import (
 
 // A dead or silent minority delays no call.
 func TestQuorum_FailedMinority(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 5, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
 		"cut off": func(node *fakeredis.Node) { node.Blackhole(true) },
@@ -34,6 +35,7 @@ func TestQuorum_FailedMinority(t *testing.T) {
 
 // Without a majority, every call fails within NodeTimeout and names the failed nodes.
 func TestQuorum_FailedMajority(t *testing.T) {
+	t.Parallel()
 	bubble(t, 5, redlock.Config{NodeTimeout: 100 * time.Millisecond}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "held")
 		each(r.nodes[:3], (*fakeredis.Node).Pause)
@@ -63,6 +65,7 @@ func TestQuorum_FailedMajority(t *testing.T) {
 
 // Without a majority, every call fails within the majority wait plus ConnectTimeout.
 func TestQuorum_DefaultTimeout(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
@@ -74,6 +77,7 @@ func TestQuorum_DefaultTimeout(t *testing.T) {
 
 // An explicit NodeTimeout bounds the whole round, including connecting.
 func TestQuorum_NodeTimeout(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
 		r.setRoundTrip(200 * time.Millisecond)
 		start := time.Now()

@@ -31,6 +31,7 @@ func executeLate(node *fakeredis.Node, lose bool) (now func()) {
 
 // An acquire whose request or reply is lost leaves no key.
 func TestRelease_CutAcquire(t *testing.T) {
+	t.Parallel()
 	for name, cut := range map[string]fakeredis.Action{
 		"before it is executed":      {Cut: true},
 		"after it is executed":       {CutReply: true},
@@ -64,6 +65,7 @@ func TestRelease_CutAcquire(t *testing.T) {
 
 // An acquire that a node executes after its release leaves no key.
 func TestRelease_LateAcquire(t *testing.T) {
+	t.Parallel()
 	for _, deny := range []bool{false, true} {
 		t.Run(fmt.Sprintf("CLIENT KILL denied %v", deny), func(t *testing.T) {
 			bubble(t, 3, redlock.Config{TTL: time.Minute, NodeTimeout: time.Second / 4}, func(t *testing.T, r *rig) {
@@ -90,6 +92,7 @@ func TestRelease_LateAcquire(t *testing.T) {
 
 // The delayed release of a failed attempt does not delete the key of the next one.
 func TestRelease_SparesNextAttempt(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{TTL: time.Minute, NodeTimeout: time.Second / 4}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("client|kill")
 		r.connect()
@@ -106,6 +109,7 @@ func TestRelease_SparesNextAttempt(t *testing.T) {
 
 // A release never overtakes its acquire.
 func TestRelease_FollowsAcquire(t *testing.T) {
+	t.Parallel()
 	for name, late := range map[string]time.Duration{
 		"on the way": 300 * time.Millisecond, "while it connects": 400 * time.Millisecond,
 	} {
@@ -127,6 +131,7 @@ func TestRelease_FollowsAcquire(t *testing.T) {
 
 // A paused server that later executes its buffered commands keeps no key.
 func TestRelease_PausedServer(t *testing.T) {
+	t.Parallel()
 	for _, stopped := range []time.Duration{100 * time.Millisecond, 900 * time.Millisecond, 5 * time.Second, time.Minute} {
 		t.Run(stopped.String(), func(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
@@ -145,6 +150,7 @@ func TestRelease_PausedServer(t *testing.T) {
 
 // A release that is lost is retried.
 func TestRelease_Retried(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		r.connect()
 		first := r.nodes[0].Conns()[0]
@@ -164,6 +170,7 @@ func TestRelease_Retried(t *testing.T) {
 
 // A node that returns receives hundreds of pending releases at once.
 func TestRelease_Backlog(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		for i := range 300 {
 			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithTTL(time.Hour))
@@ -180,6 +187,7 @@ func TestRelease_Backlog(t *testing.T) {
 
 // A release is not retried once its token is in use again.
 func TestRelease_NotAfterTokenReuse(t *testing.T) {
+	t.Parallel()
 	type use = func(r *rig, token string) (*redlock.Lock, error)
 	forEachCase(t, 1, redlock.Config{}, map[string]use{
 		"Resume": func(r *rig, token string) (*redlock.Lock, error) { return r.Resume(r.t.Context(), "a", token) },
@@ -206,6 +214,7 @@ func TestRelease_NotAfterTokenReuse(t *testing.T) {
 
 // Nothing is released while a lock is live, even on a node whose grant was lost.
 func TestRelease_NotWhileLive(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[2].OnCommand(when("SET", fakeredis.Action{CutReply: true}))

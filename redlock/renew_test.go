@@ -24,6 +24,7 @@ var renewedLocks = map[string][]redlock.LockOption{
 
 // A failed renewal is retried until the lock expires.
 func TestRenew_RetriesUntilExpiry(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		advance(10 * time.Second)
@@ -34,7 +35,7 @@ func TestRenew_RetriesUntilExpiry(t *testing.T) {
 		require.NoError(t, lock.Err())
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
 		until := lock.Until()
-		<-lock.Done()
+		require.Receive(t, "the end of the lock", lock.Done())
 		require.Equal(t, "delay of Done after Until", time.Since(until), 0)
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 	})
@@ -134,6 +135,7 @@ func TestRenew_LossBeforeNextHolder(t *testing.T) {
 
 // A renewed lock with a short TTL survives the silent loss of its connection.
 func TestRenew_DeadConnection(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
 		sleep(1100 * time.Millisecond)
@@ -145,6 +147,7 @@ func TestRenew_DeadConnection(t *testing.T) {
 
 // The next renewal restores the key on a node that restarted empty, unless a majority has lost it.
 func TestRenew_RestoresKey(t *testing.T) {
+	t.Parallel()
 	for name, opt := range map[string]redlock.LockOption{
 		"renewed": redlock.WithAutoRenew(), "no expiry": redlock.WithNoExpiry(),
 	} {
@@ -169,6 +172,7 @@ func TestRenew_RestoresKey(t *testing.T) {
 
 // Frequent calls of IsHeld do not postpone the renewal that repairs a lock.
 func TestRenew_NotDelayedByIsHeld(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		r.nodes[0].FlushAll()
@@ -182,6 +186,7 @@ func TestRenew_NotDelayedByIsHeld(t *testing.T) {
 
 // A node that missed the acquire and later replied with errors gets the key from a renewal.
 func TestRenew_AfterErrorReplies(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		away := r.nodes[2]
@@ -202,6 +207,7 @@ func TestRenew_AfterErrorReplies(t *testing.T) {
 // A key that a renewal repairs lasts as long as the lock, even if that is longer than the lock's TTL.
 // Two nodes lose the key, one long after the other.
 func TestRenew_RepairLastsAsLong(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		other := r.newManager(redlock.Config{})
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
@@ -219,6 +225,7 @@ func TestRenew_RepairLastsAsLong(t *testing.T) {
 
 // A renewed lock survives a node that fails before the lock has spread.
 func TestRenew_BareMajority(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		lock := r.lockOnBareMajority(opts...)
 		r.nodes[0].Kill()
@@ -231,6 +238,7 @@ func TestRenew_BareMajority(t *testing.T) {
 
 // A renewed lock spreads to all nodes long before its first regular renewal.
 func TestRenew_AfterContention(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		r.lockOnBareMajority(opts...)
 		advance(100 * time.Millisecond)
@@ -240,6 +248,7 @@ func TestRenew_AfterContention(t *testing.T) {
 
 // A renewed lock survives a rolling restart between two renewals, which no command of its own notices.
 func TestRenew_RollingRestart(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
 		for _, n := range r.nodes {
@@ -250,5 +259,19 @@ func TestRenew_RollingRestart(t *testing.T) {
 			r.requireKeys("a", 3)
 		}
 		r.mustUnlock(lock)
+	})
+}
+
+// Config.AutoRenew renews every lock, at the latest after each Config.RenewInterval.
+func TestRenew_ConfiguredInterval(t *testing.T) {
+	t.Parallel()
+	cfg := redlock.Config{TTL: 30 * time.Second, AutoRenew: true, RenewInterval: time.Second}
+	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		for range 60 {
+			advance(700 * time.Millisecond)
+			require.Between(t, "PTTL", r.nodes[0].PTTL("a"), cfg.TTL-cfg.RenewInterval, cfg.TTL)
+		}
+		requirelock.Held(t, lock)
 	})
 }

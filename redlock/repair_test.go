@@ -13,6 +13,7 @@ import (
 
 // Repair never overwrites the key of another holder.
 func TestRepair_SparesOtherHolder(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[2].FlushAll()
@@ -27,6 +28,7 @@ func TestRepair_SparesOtherHolder(t *testing.T) {
 
 // Waiters do not starve repair.
 func TestRepair_BesideWaiters(t *testing.T) {
+	t.Parallel()
 	for _, waiters := range []int{3, 12} {
 		for _, fault := range []string{"kill", "pause"} {
 			for _, renew := range []bool{false, true} {
@@ -86,6 +88,7 @@ func TestRepair_BareMajority(t *testing.T) {
 
 // A manager sends nothing through the application's clients while it has no lock to repair.
 func TestRepair_IdleClient(t *testing.T) {
+	t.Parallel()
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "plain", redlock.WithTTL(time.Hour))
 		renewed := r.mustLock(r.Manager, "renewed", redlock.WithAutoRenew())
@@ -100,6 +103,7 @@ func TestRepair_IdleClient(t *testing.T) {
 
 // Renewed locks spread to a node that returns, at a limited pace.
 func TestRepair_NodeReturns(t *testing.T) {
+	t.Parallel()
 	const locks = 300
 	bubble(t, 3, redlock.Config{TTL: time.Hour, AutoRenew: true}, func(t *testing.T, r *rig) {
 		for i := range locks {
@@ -117,6 +121,7 @@ func TestRepair_NodeReturns(t *testing.T) {
 
 // Repair does not restore a lock that was force-unlocked or that a majority forgot.
 func TestRepair_LostLock(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 5, redlock.Config{}, map[string]func(*rig){
 		"forgotten": func(r *rig) { each(r.nodes[:3], (*fakeredis.Node).FlushAll) },
 		"force-unlocked": func(r *rig) {
@@ -134,6 +139,7 @@ func TestRepair_LostLock(t *testing.T) {
 
 // A key that expired while its node was away is not a loss that stops repair.
 func TestRepair_AfterLongAbsence(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		r.nodes[0].Kill()

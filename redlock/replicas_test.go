@@ -26,6 +26,7 @@ func tryLockMany(r *rig, n int) []error {
 
 // An acquire, an extension and Resume count only once all replicas have acknowledged them.
 func TestReplicas_Acknowledged(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}}, func(t *testing.T, r *rig) {
 		node, again := r.nodes[0], r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Replicas: 2}}})
 		node.SetReplicas(2, 0)
@@ -52,6 +53,7 @@ func TestReplicas_Acknowledged(t *testing.T) {
 
 // Concurrent writes share a WAIT, and a dead replica builds no backlog.
 func TestReplicas_SharedWait(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
 		r.connect()
 		for _, err := range tryLockMany(r, 256) {
@@ -67,6 +69,7 @@ func TestReplicas_SharedWait(t *testing.T) {
 
 // The error of WAIT itself is reported.
 func TestReplicas_WaitError(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, oneReplica, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("wait")
 		_, err := r.TryLock(t.Context(), "a")

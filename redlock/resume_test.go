@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -31,6 +32,7 @@ func requireStaysHeld(r *rig, holder *redlock.Lock) {
 
 // Resume returns a lock for a resource and token that can be extended and released like any other.
 func TestResume_Lifecycle(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.setKeys(8*time.Second, 8*time.Second, 8*time.Second)
 		lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithCarry("carried"))
@@ -53,6 +55,7 @@ func TestResume_Lifecycle(t *testing.T) {
 
 // A resumed lock is valid for the TTL that a majority has left, counted from before the request.
 func TestResume_Validity(t *testing.T) {
+	t.Parallel()
 	for _, row := range []struct {
 		kept []time.Duration // in seconds, see setKeys
 		want time.Duration   // 0: no expiry
@@ -85,6 +88,7 @@ func TestResume_Validity(t *testing.T) {
 
 // Resume fails with ErrNotHeld and changes nothing unless a majority has the token.
 func TestResume_NotHeld(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		for name, set := range map[string]func(){
 			"free":          func() {},
@@ -110,6 +114,7 @@ func TestResume_NotHeld(t *testing.T) {
 
 // Resume fails with ErrNoQuorum only if the missing replies could change the result.
 func TestResume_NoQuorum(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setKeys(time.Minute, -1, time.Minute)
 		r.nodes[2].Kill()
@@ -125,6 +130,7 @@ func TestResume_NoQuorum(t *testing.T) {
 // Resume, TryLock and Lock fail without a request if the manager already holds the lock with that
 // token.
 func TestResume_AlreadyHeld(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
 		"a random token": nil, "a given one": {redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
@@ -150,6 +156,7 @@ func TestResume_AlreadyHeld(t *testing.T) {
 // After a restart, a process finds that its token holds the lock, resumes it, and can release it on
 // every node.
 func TestResume_AfterRestart(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"free": func(*fakeredis.Node) {}, "dead": (*fakeredis.Node).Kill, "silent": (*fakeredis.Node).Pause,
 	}, func(t *testing.T, r *rig, third func(*fakeredis.Node)) {
@@ -169,6 +176,7 @@ func TestResume_AfterRestart(t *testing.T) {
 
 // Resume keeps the token intact when only some nodes store a fencing token with it.
 func TestResume_MixedFences(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Set("a", "job1\x1f42", time.Minute)
 		r.nodes[1].Set("a", "job1", time.Minute)
@@ -176,5 +184,24 @@ func TestResume_MixedFences(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, lock.Extend(t.Context(), 0))
 		advance(time.Second)
+	})
+}
+
+// Resume returns at its deadline.
+func TestResume_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		_, err := r.Resume(ctx, "b", "mine")
+		return err
+	})
+}
+
+// Resume looks for the token only under the resource that it is given.
+func TestResume_OtherResource(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setKeys(0, 0, 0)
+		_, err := r.Resume(t.Context(), "b", "mine")
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
 	})
 }

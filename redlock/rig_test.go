@@ -23,6 +23,8 @@ import (
 )
 
 // TestMain discards the log of go-redis, which reports every dial that a test makes fail.
+//
+// Tests run in parallel, except those that count goroutines or memory, or run the garbage collector.
 func TestMain(m *testing.M) {
 	logging.Disable()
 	m.Run()
@@ -418,4 +420,16 @@ func advance(d time.Duration) {
 // sleep blocks the calling goroutine for d of fake time.
 func sleep(d time.Duration) {
 	time.Sleep(d) //nolint:forbidigo // it is only called in bubbles, where it takes no real time
+}
+
+// newPatientManager returns a manager for a test in real time, whose calls do not time out on a
+// slow machine.
+func newPatientManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
+	t.Helper()
+	cfg.TTL = time.Hour
+	cfg.NodeTimeout = require.Deadline
+	m, err := redlock.New(cfg)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = m.Close(context.Background()) })
+	return m
 }

@@ -12,6 +12,7 @@ import (
 
 // Calls succeed after SCRIPT FLUSH.
 func TestScripts_Flush(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes, (*fakeredis.Node).ScriptFlush)
@@ -24,6 +25,7 @@ func TestScripts_Flush(t *testing.T) {
 
 // A flush between two scripts of a handshake does not make later managers skip loading them.
 func TestScripts_FlushDuringLoad(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		node := r.nodes[0]
 		node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -41,6 +43,7 @@ func TestScripts_FlushDuringLoad(t *testing.T) {
 
 // The first lock of a manager sends under 1.5 kB to a server that has the scripts.
 func TestScripts_NotSentAgain(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
 		var cfg redlock.Config

@@ -62,6 +62,7 @@ func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
 
 // No way of printing a lock, a state or an error shows a whole token.
 func TestSecret_Token(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		token := "correct-horse-battery-staple"
 		lock := r.mustLock(r.Manager, "a", redlock.WithToken(token))
@@ -90,6 +91,7 @@ func TestSecret_Token(t *testing.T) {
 
 // No way of printing a Node or a Config shows its credentials.
 func TestSecret_Credentials(t *testing.T) {
+	t.Parallel()
 	ask := func(context.Context) (string, string, error) { return "us3rname", "passw0rd", nil }
 	certificates := []tls.Certificate{{PrivateKey: "k3ymaterial"}}
 	for _, n := range []redlock.Node{
@@ -104,6 +106,7 @@ func TestSecret_Credentials(t *testing.T) {
 
 // A Node with a URI in place of an address prints nothing of it.
 func TestSecret_URIAsHost(t *testing.T) {
+	t.Parallel()
 	for _, n := range []redlock.Node{
 		{Host: "redis://us3rname:passw0rd@h"}, {Host: "us3rname:passw0rd@h", Port: 1}, {Socket: "/s?password=passw0rd"},
 		{Sentinels: []string{"redis://:passw0rd@h"}, Master: "m"},
@@ -115,6 +118,7 @@ func TestSecret_URIAsHost(t *testing.T) {
 
 // A Node prints as its name with every verb.
 func TestSecret_NodeName(t *testing.T) {
+	t.Parallel()
 	n := redlock.Node{Host: "h", Password: "pw", DB: 2}
 	want := `h:6379/2 h:6379/2 "h:6379/2"  h:6379/2 <nil>`
 	if got := fmt.Sprintf("%v %+v %q %9s %v", n, &n, n, n, (*redlock.Node)(nil)); got != want {
@@ -124,6 +128,7 @@ func TestSecret_NodeName(t *testing.T) {
 
 // An error reply that repeats the arguments of AUTH does not reveal the password.
 func TestSecret_EchoedByServer(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		for _, command := range []string{"HELLO", "AUTH"} {
 			r.nodes[0].FailWith(command, "ERR unknown command `"+command+"`, with args beginning with: `us3r`, `s3cret`, ")
@@ -137,6 +142,7 @@ func TestSecret_EchoedByServer(t *testing.T) {
 
 // A URI in place of a client's address is not repeated in errors.
 func TestSecret_URIAsClientAddress(t *testing.T) {
+	t.Parallel()
 	// The errors of package net repeat the address.
 	fails := func(_ context.Context, network, address string) (net.Conn, error) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: &net.DNSError{Err: "no such host", Name: address}}

@@ -86,6 +86,7 @@ func requireMaster(r *rig, node int) {
 
 // Locks follow the master through failovers, with or without a notification.
 func TestSentinel_Failover(t *testing.T) {
+	t.Parallel()
 	for _, announced := range []bool{true, false} {
 		t.Run(fmt.Sprint("announced ", announced), func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
@@ -108,6 +109,7 @@ func TestSentinel_Failover(t *testing.T) {
 
 // A replica that the Sentinels report as master votes only once it is promoted.
 func TestSentinel_NotYetPromoted(t *testing.T) {
+	t.Parallel()
 	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, _ []*fakeSentinel) {
 		r.nodes[0].SetRole("slave") // and writable
 		_, err := r.TryLock(t.Context(), "a")
@@ -121,6 +123,7 @@ func TestSentinel_NotYetPromoted(t *testing.T) {
 
 // A master that refuses writes as a replica is left at once.
 func TestSentinel_DemotedMaster(t *testing.T) {
+	t.Parallel()
 	for _, answer := range []string{
 		"READONLY You can't write against a read only replica.",
 		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
@@ -142,6 +145,7 @@ func TestSentinel_DemotedMaster(t *testing.T) {
 
 // The highest configuration epoch determines the master. Without epochs, most Sentinels do.
 func TestSentinel_Disagreement(t *testing.T) {
+	t.Parallel()
 	for name, row := range map[string]struct {
 		masters, epochs [3]int
 		secret          bool
@@ -220,6 +224,7 @@ func TestSentinel_Outage(t *testing.T) {
 
 // Sentinels have their own user name and password.
 func TestSentinel_Credentials(t *testing.T) {
+	t.Parallel()
 	node := redlock.Node{SentinelUsername: "me", SentinelPassword: "sesame", Username: "another", Password: "the master's"}
 	behindSentinels(t, node, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
 		r.nodes[0].SetUser("another", "the master's")

@@ -87,6 +87,7 @@ func TestWithToken_ImmediateReuse(t *testing.T) {
 // A paused server that later executes the commands of a closed connection keeps no key, and deletes no
 // later lock.
 func TestWithToken_BufferedRelease(t *testing.T) {
+	t.Parallel()
 	for _, deny := range []bool{false, true} {
 		t.Run(fmt.Sprintf("CLIENT KILL denied %v", deny), func(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
@@ -111,6 +112,7 @@ func TestWithToken_BufferedRelease(t *testing.T) {
 
 // A canceled call with a caller-chosen token leaves no key, and can be retried.
 func TestWithToken_Canceled(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(20*time.Millisecond, 20*time.Millisecond) })
@@ -125,6 +127,7 @@ func TestWithToken_Canceled(t *testing.T) {
 
 // Lock with a caller-chosen token waits for a slow first connection.
 func TestWithToken_SlowConnection(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(50*time.Millisecond, 50*time.Millisecond) })
 		lock, err := r.Lock(withTimeout(t, 5*time.Second), "a", redlock.WithToken("mine"))
@@ -135,6 +138,7 @@ func TestWithToken_SlowConnection(t *testing.T) {
 
 // A failed attempt does not cancel the pending release of an earlier use of its token.
 func TestWithToken_FailedAttempt(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		refuse := func(line string) {
 			r.nodes[2].FailWith("set", line)
@@ -155,6 +159,7 @@ func TestWithToken_FailedAttempt(t *testing.T) {
 
 // A refused attempt with a caller-chosen token is released only on the nodes that granted it.
 func TestWithToken_RollBack(t *testing.T) {
+	t.Parallel()
 	bubble(t, 5, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		r.nodes[0].Set("a", "mine", time.Minute) // an earlier use, by another process
 		each(r.nodes[1:4], func(node *fakeredis.Node) { node.Set("a", "thief", time.Minute) })
@@ -168,6 +173,7 @@ func TestWithToken_RollBack(t *testing.T) {
 
 // A release that waits for a pooled connection beyond the TTL is dropped.
 func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := useClient(r, redis.Options{PoolSize: 1, PipelinePoolSize: -1})
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
@@ -183,6 +189,7 @@ func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
 
 // A release that waits for credentials beyond the TTL is dropped.
 func TestWithToken_ReleaseWaitsForLogin(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		var slow atomic.Bool
 		useClient(r, redis.Options{ConnMaxIdleTime: time.Second, CredentialsProvider: func() (string, string) {
@@ -202,6 +209,7 @@ func TestWithToken_ReleaseWaitsForLogin(t *testing.T) {
 
 // A release that waits behind other calls beyond the TTL is dropped.
 func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		var ls []*redlock.Lock
 		for i := range 2048 {
@@ -227,6 +235,7 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 
 // With a caller-chosen token, Do outlasts a stall that breaks the connection, at either end.
 func TestWithToken_LongStall(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		stall := func(context.Context, *redlock.Lock) error {
 			r.nodes[0].Pause()
@@ -241,6 +250,7 @@ func TestWithToken_LongStall(t *testing.T) {
 
 // A manager that reconnects does not delete the key of the next user of its token.
 func TestWithToken_NextUser(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
 		"TTL": redlock.WithTTL(time.Minute), "no expiry": redlock.WithNoExpiry(),
 	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
@@ -261,6 +271,7 @@ func TestWithToken_NextUser(t *testing.T) {
 
 // No release follows an unanswered acquire, which may yet find the next user's key.
 func TestWithToken_DelayedAcquire(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		delayed, deliver := r.nodes[1].Conns()[0], make(chan struct{})
@@ -280,6 +291,7 @@ func TestWithToken_DelayedAcquire(t *testing.T) {
 
 // A manager can reuse its token at once after an Unlock that failed.
 func TestWithToken_AfterFailedUnlock(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
 		r.nodes[0].Kill()
@@ -293,6 +305,7 @@ func TestWithToken_AfterFailedUnlock(t *testing.T) {
 
 // A failed Unlock gives no right to the next user's key.
 func TestWithToken_TakeoverAfterTTL(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", jobToken)
 		advance(50 * time.Second)
@@ -304,6 +317,7 @@ func TestWithToken_TakeoverAfterTTL(t *testing.T) {
 
 // A later successful Unlock ends the right to take over.
 func TestWithToken_TakeoverNoExpiry(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		failUnlock(r, r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()))
 		advance(3500 * time.Millisecond)
@@ -316,6 +330,7 @@ func TestWithToken_TakeoverNoExpiry(t *testing.T) {
 
 // A repeated Unlock spares a later lock that was handed over.
 func TestWithToken_RepeatedUnlock(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry())
 		failUnlock(r, first)
@@ -330,6 +345,7 @@ func TestWithToken_RepeatedUnlock(t *testing.T) {
 
 // A refused attempt with the holder's token does not harm the holder.
 func TestWithToken_RefusedAttempt(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		other := r.newManager(redlock.Config{})
 		require.NoError(t, other.Ping(t.Context()))
@@ -346,6 +362,7 @@ func TestWithToken_RefusedAttempt(t *testing.T) {
 
 // A rolling restart leaves an unlocked resource available.
 func TestWithToken_RollingLeftover(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		for i := range 2 {
 			l := r.mustLock(r.Manager, "a", redlock.WithToken(fmt.Sprint("unique", i)), redlock.WithTTL(time.Hour))
@@ -361,6 +378,7 @@ func TestWithToken_RollingLeftover(t *testing.T) {
 
 // An earlier holder's key does not cost a renewed lock its fault tolerance.
 func TestWithToken_LeftoverLosesLock(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", jobToken, redlock.WithTTL(time.Hour))
 		r.nodes[0].Kill()
@@ -376,6 +394,7 @@ func TestWithToken_LeftoverLosesLock(t *testing.T) {
 
 // An acquire that takes over a key never shortens it, even if it executes after an extension.
 func TestWithToken_DelayedTakeover(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		n := r.nodes[0]
 		failUnlock(r, r.mustLock(r.Manager, "a", jobToken))

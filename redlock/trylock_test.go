@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -16,6 +17,7 @@ import (
 
 // A lock is stored on every node, excludes other managers, and is free again after Unlock.
 func TestTryLock_Lifecycle(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		other := r.newManager(redlock.Config{})
 		lock := r.mustLock(r.Manager, "a")
@@ -33,6 +35,7 @@ func TestTryLock_Lifecycle(t *testing.T) {
 
 // The quorum is a majority of all configured nodes, not of the reachable ones.
 func TestTryLock_Quorum(t *testing.T) {
+	t.Parallel()
 	for n := 1; n <= 6; n++ {
 		for dead := 1; dead <= n; dead++ {
 			bubble(t, n, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -48,6 +51,7 @@ func TestTryLock_Quorum(t *testing.T) {
 
 // Grants that arrive after the validity has run out are not a lock, and their keys are released.
 func TestTryLock_LateGrants(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{NodeTimeout: time.Second}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
@@ -62,6 +66,7 @@ func TestTryLock_LateGrants(t *testing.T) {
 
 // TryLock needs one round trip to find a holder or other data.
 func TestTryLock_OneRoundTrip(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "held")
 		each(r.nodes, func(n *fakeredis.Node) { n.Do("RPUSH", "list", "x") })
@@ -77,6 +82,7 @@ func TestTryLock_OneRoundTrip(t *testing.T) {
 
 // A server that reports version 7 but lacks SET NX GET still works.
 func TestTryLock_NoSetWithGet(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
 		r.nodes[0].OnCommand(when("SET", fakeredis.Action{Reply: "-ERR syntax error\r\n"}))
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
@@ -86,6 +92,7 @@ func TestTryLock_NoSetWithGet(t *testing.T) {
 // An error reply is not a vote. It is reported as a ConfigError only if the configuration can cause
 // it.
 func TestTryLock_ErrorReplies(t *testing.T) {
+	t.Parallel()
 	for line, is := range map[string]error{
 		"OOM command not allowed when used memory > 'maxmemory'.": redlock.ErrNoQuorum, // rejected: it would have granted
 		"LOADING Redis is loading the dataset in memory":          redlock.ErrNoQuorum,
@@ -107,6 +114,7 @@ func TestTryLock_ErrorReplies(t *testing.T) {
 // If a manager acquires a resource again because the nodes have lost its keys, the earlier lock ends
 // before TryLock returns.
 func TestTryLock_ReplacesLostLock(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		older := r.mustLock(r.Manager, "a")
 		each(r.nodes, func(node *fakeredis.Node) { node.FlushAll() })
@@ -123,6 +131,7 @@ func TestTryLock_ReplacesLostLock(t *testing.T) {
 
 // Of several managers that try at the same moment, exactly one gets the lock.
 func TestTryLock_OneWinner(t *testing.T) {
+	t.Parallel()
 	for _, nodes := range []int{3, 5} {
 		for _, managers := range []int{2, 3, 5} {
 			t.Run(fmt.Sprintf("%d managers on %d nodes", managers, nodes), func(t *testing.T) {
@@ -161,6 +170,7 @@ func TestTryLock_OneWinner(t *testing.T) {
 
 // A split vote is resolved although the first node has not replied to an earlier attempt.
 func TestTryLock_SplitVote(t *testing.T) {
+	t.Parallel()
 	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.setRoundTrip(rtt)
@@ -172,5 +182,43 @@ func TestTryLock_SplitVote(t *testing.T) {
 		each(r.nodes[3:], func(node *fakeredis.Node) { node.Set("a", "a contender's", 2*rtt) })
 		_, err = r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
 		require.NoError(t, err)
+	})
+}
+
+// TryLock returns at its deadline.
+func TestTryLock_Deadline(t *testing.T) {
+	t.Parallel()
+	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+		_, err := r.TryLock(ctx, "b")
+		return err
+	})
+}
+
+// TryLock applies its options.
+func TestTryLock_Options(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute), redlock.WithCarry(17), jobToken)
+		require.Equal(t, "Resource", lock.Resource(), "a")
+		require.Equal(t, "Carry", lock.Carry(), 17)
+		require.Equal(t, "GET a", r.nodes[0].Get("a"), "job")
+		require.Equal(t, "PTTL a", r.nodes[0].PTTL("a"), time.Minute)
+	})
+}
+
+// A semaphore grants each of its permits once, and a released one again.
+func TestTryLock_Permits(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		permits := redlock.WithPermits(2)
+		other := r.newManager(redlock.Config{})
+		first := r.mustLock(r.Manager, "a", permits)
+		r.mustLock(other, "a", permits)
+		r.requireKeys("a:0", 3)
+		r.requireKeys("a:1", 3)
+		_, err := other.TryLock(t.Context(), "a", permits)
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		r.mustUnlock(first)
+		require.Equal(t, "Resource", r.mustLock(other, "a", permits).Resource(), first.Resource())
 	})
 }

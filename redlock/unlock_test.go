@@ -17,6 +17,7 @@ import (
 
 // Unlock reports whether the lock was held, released, lost or expired, and deletes only its own keys.
 func TestUnlock_Result(t *testing.T) {
+	t.Parallel()
 	bubble(t, 5, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "one gone")
 		r.nodes[0].FlushAll()
@@ -40,6 +41,7 @@ func TestUnlock_Result(t *testing.T) {
 
 // An Unlock that fails without a quorum ends the lock and can be retried.
 func TestUnlock_RetryAfterNoQuorum(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{TTL: time.Minute}, map[string]func(*fakeredis.Node){
 		"the nodes are silent":     (*fakeredis.Node).Pause,
 		"their answers were lost":  func(node *fakeredis.Node) { node.DropReplies(true) },
@@ -59,6 +61,7 @@ func TestUnlock_RetryAfterNoQuorum(t *testing.T) {
 
 // Unlock releases the lock although its context is canceled, and then waits for at most NodeTimeout.
 func TestUnlock_CanceledContext(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
 		ended := canceledContext(t)
 		require.NoError(t, r.mustLock(r.Manager, "a").Unlock(ended))
@@ -75,6 +78,7 @@ func TestUnlock_CanceledContext(t *testing.T) {
 // Unlock ends the lock before it sends a request. Concurrent calls wait for its result, and only one
 // succeeds.
 func TestUnlock_Concurrent(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		lock := r.mustLock(r.Manager, "a")
@@ -100,6 +104,7 @@ func TestUnlock_Concurrent(t *testing.T) {
 
 // Unlock also reaches a node that did not reply to the acquire.
 func TestUnlock_SilentNode(t *testing.T) {
+	t.Parallel()
 	for _, pause := range []time.Duration{100 * time.Millisecond, 3 * time.Second} { // its connection lives, or not
 		t.Run(pause.String(), func(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
@@ -118,6 +123,7 @@ func TestUnlock_SilentNode(t *testing.T) {
 
 // Unlock ends with its deadline, or with the short wait that a release always gets, however long NodeTimeout is.
 func TestUnlock_LongNodeTimeout(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{NodeTimeout: 5 * time.Second}, map[string][]redlock.LockOption{
 		"plain": nil, "token": {jobToken},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
@@ -134,6 +140,7 @@ func TestUnlock_LongNodeTimeout(t *testing.T) {
 
 // Unlock returns within 250ms of its context's deadline.
 func TestUnlock_Deadline(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a")
 		r.nodes[0].Pause()
@@ -146,6 +153,7 @@ func TestUnlock_Deadline(t *testing.T) {
 
 // Unlock ends with its context even if it has to wait for room behind thousands of others.
 func TestUnlock_Crowd(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		locks := make([]*redlock.Lock, 5000)
 		for i := range locks {

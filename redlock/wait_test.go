@@ -26,6 +26,7 @@ func settleWaiters() { advance(50 * rtt) }
 
 // A waiter in another process acquires a released lock within two round trips.
 func TestWait_Notified(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 5, rarePolling, map[string]func(*fakeredis.Node){
 		"all nodes answer": func(*fakeredis.Node) {}, "a dead minority": (*fakeredis.Node).Kill,
 		"a silent minority": (*fakeredis.Node).Pause,
@@ -44,6 +45,7 @@ func TestWait_Notified(t *testing.T) {
 
 // Without notifications, a waiter acquires a released lock at its next poll.
 func TestWait_NoNotifications(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"every message is lost": func(node *fakeredis.Node) { node.SetMute(true) },
 		"no right to subscribe": func(node *fakeredis.Node) { node.Deny("subscribe") },
@@ -62,6 +64,7 @@ func TestWait_NoNotifications(t *testing.T) {
 
 // A waiter acquires the lock of a crashed holder when its TTL ends.
 func TestWait_HolderCrashed(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		each(r.nodes, func(node *fakeredis.Node) { node.Set("a", "somebody who is gone", 5*time.Second) })
@@ -99,6 +102,7 @@ func TestWait_ManyCallers(t *testing.T) {
 
 // The callers of one manager are served in FIFO order, one round trip apart.
 func TestWait_LocalOrder(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		held := r.mustLock(r.Manager, "a")
@@ -106,7 +110,8 @@ func TestWait_LocalOrder(t *testing.T) {
 		for i := range cap(order) {
 			go func() {
 				lock, err := r.Lock(t.Context(), "a")
-				if order <- i; err != nil {
+				order <- i
+				if err != nil {
 					t.Errorf("Lock = %v, want a lock", err)
 					return
 				}
@@ -127,6 +132,7 @@ func TestWait_LocalOrder(t *testing.T) {
 
 // Callers that may not subscribe take turns promptly although other processes are subscribed.
 func TestWait_SubscribeDenied(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		for i, node := range r.nodes {
 			other := r.newClient(redis.Options{Addr: nodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
@@ -156,8 +162,8 @@ func TestWait_SubscribeDenied(t *testing.T) {
 // Many callers of one process do not starve another process.
 func TestWait_NoStarvation(t *testing.T) {
 	t.Parallel()
-	t.Run("of callers alike", func(t *testing.T) { longLine(t, 8) })
-	t.Run("with one that has its own pauses", func(t *testing.T) { longLine(t, 30, redlock.WithAttempts(1e6)) })
+	t.Run("equal callers", func(t *testing.T) { longLine(t, 8) })
+	t.Run("one with WithAttempts", func(t *testing.T) { longLine(t, 30, redlock.WithAttempts(1e6)) })
 }
 
 // longLine has 20 callers of one process contend with one caller of another, which must get at least
@@ -171,13 +177,18 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 		var turns, others atomic.Int32
 		var calls sync.WaitGroup
 		for i, m := range append(slices.Repeat([]*redlock.Manager{r.Manager}, 20), other) {
+			own := opts
+			if i > 0 {
+				own = nil
+			}
 			calls.Go(func() {
 				for {
-					lock, err := m.Lock(ctx, "a", opts[:min(len(opts), max(0, 1-i))]...)
+					lock, err := m.Lock(ctx, "a", own...)
 					if err != nil {
 						return
 					}
-					if turns.Add(1); m == other {
+					turns.Add(1)
+					if m == other {
 						others.Add(1)
 					}
 					sleep(time.Millisecond)
@@ -252,6 +263,7 @@ func TestWait_SimultaneousManagers(t *testing.T) {
 			}
 			calls.Wait()
 			cancel()
+			requireAtLeast(t, fmt.Sprint("round trips to the winner of round ", round), trips[round], 0.5)
 		}
 		slices.Sort(trips)
 		median, p99 := trips[len(trips)/2], trips[len(trips)*99/100]
@@ -300,6 +312,7 @@ func TestWait_NoMissedRelease(t *testing.T) {
 
 // The waiters of a manager share one Pub/Sub connection, which stays for 30s after the last one.
 func TestWait_SharedSubscription(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		waitBehindKey(r, r.Manager, time.Second) // the connection of the first wait does not stay
 		advance(time.Second)
@@ -325,6 +338,7 @@ func TestWait_SharedSubscription(t *testing.T) {
 
 // A caller that gives up does not consume the notification of the caller ahead of it.
 func TestWait_CanceledBehind(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		lock := r.mustLock(r.newManager(rarePolling), "a")
@@ -355,6 +369,7 @@ func TestWait_CanceledBehind(t *testing.T) {
 
 // The next caller acquires an expired lock at once, however often it was handed on before.
 func TestWait_LocalHolderExpires(t *testing.T) {
+	t.Parallel()
 	for last := range 8 {
 		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 			for i := range r.nodes { // another process waits
@@ -390,6 +405,7 @@ func TestWait_LocalHolderExpires(t *testing.T) {
 
 // A lock that no local caller will acquire goes to another process.
 func TestWait_NoLocalSuccessor(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithAttempts(1)) }()
@@ -425,6 +441,7 @@ func burst(r *rig, n int, hold time.Duration, opts ...redlock.LockOption) []erro
 
 // On healthy nodes, a wait that runs out reports ErrTaken, whatever the lock is doing at that moment.
 func TestWait_LimitReportsTaken(t *testing.T) {
+	t.Parallel()
 	for _, permits := range [][]redlock.LockOption{nil, {redlock.WithPermits(2)}} {
 		for wait := 200 * time.Millisecond; wait < 208*time.Millisecond; wait += time.Millisecond {
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -444,6 +461,7 @@ func TestWait_LimitReportsTaken(t *testing.T) {
 
 // A call waits as long as its attempts and delays imply, however often it is woken, and no longer.
 func TestWait_AttemptsDuration(t *testing.T) {
+	t.Parallel()
 	const delay = 300 * time.Millisecond
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
 		"first": func(*rig) {},
@@ -475,6 +493,7 @@ func TestWait_AttemptsDuration(t *testing.T) {
 
 // Callers with an attempt limit wait in line like any other.
 func TestWait_AttemptsBurst(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		require.NoError(t, errors.Join(burst(r, 100, 5*time.Millisecond, redlock.WithAttempts(32))...))
@@ -484,6 +503,7 @@ func TestWait_AttemptsBurst(t *testing.T) {
 
 // The patience for an outage starts with the outage, not with the call.
 func TestWait_LateOutage(t *testing.T) {
+	t.Parallel()
 	quick := redlock.Config{RetryDelayMin: 10 * time.Millisecond, RetryDelayMax: 10 * time.Millisecond}
 	for outage, want := range map[time.Duration]error{900 * time.Millisecond: nil, 5 * time.Second: redlock.ErrNoQuorum} {
 		bubble(t, 3, quick, func(t *testing.T, r *rig) {
@@ -502,6 +522,7 @@ func TestWait_LateOutage(t *testing.T) {
 
 // Lock asks the nodes even if the manager believes that it holds the resource.
 func TestWait_StaleLocalHolder(t *testing.T) {
+	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
 		"forced":  func(r *rig) { require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a")) },
 		"expired": func(r *rig) { r.net.AdvanceClocks(2 * time.Hour) },
@@ -521,6 +542,7 @@ func TestWait_StaleLocalHolder(t *testing.T) {
 
 // A caller's long backoff does not hold up the callers behind it.
 func TestWait_LongBackoff(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, func(n *fakeredis.Node) { n.FailWith("*", "LOADING Redis is loading the dataset in memory") })
@@ -535,6 +557,7 @@ func TestWait_LongBackoff(t *testing.T) {
 
 // A caller does not queue behind a holder with its own token.
 func TestWait_OwnToken(t *testing.T) {
+	t.Parallel()
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		opts = append(opts, redlock.WithWait(time.Second))
 		next := enqueue(r, 1, append(opts, jobToken)...)[0]
@@ -552,6 +575,7 @@ func TestWait_OwnToken(t *testing.T) {
 
 // Concurrent callers that each find a permit free are not waiters.
 func TestWait_FreePermits(t *testing.T) {
+	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(rtt)
 		errs := burst(r, 10, rtt, redlock.WithPermits(100), redlock.WithWait(0), redlock.WithoutBarging())
@@ -561,6 +585,7 @@ func TestWait_FreePermits(t *testing.T) {
 
 // WithWait outlasts an outage, does not limit the function, and does not hold up callers without it.
 func TestWait_LimitOutlastsOutage(t *testing.T) {
+	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, (*fakeredis.Node).Kill)
 		time.AfterFunc(8*time.Second, func() { each(r.nodes, (*fakeredis.Node).Start) })
@@ -581,6 +606,7 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 
 // When WithWait runs out, the error is the outcome and no context's.
 func TestWait_LimitReached(t *testing.T) {
+	t.Parallel()
 	type row struct {
 		prepare func(*rig)
 		want    error
@@ -621,6 +647,7 @@ func waitBehindKey(r *rig, m *redlock.Manager, ttl time.Duration) {
 
 // A short wait acquires a free lock although the manager must connect first.
 func TestWait_LimitWhileConnecting(t *testing.T) {
+	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.setRoundTrip(40 * time.Millisecond)
 		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(100*time.Millisecond)))
