@@ -69,6 +69,8 @@ func TestAdmit_LaterRestart(t *testing.T) {
 		<-admitted
 		advance(5 * time.Second)
 		requireNoQuorum(r, r.Manager)
+		advance(time.Minute)
+		r.mustLock(r.Manager, "a")
 	})
 }
 

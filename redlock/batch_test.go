@@ -136,7 +136,7 @@ func TestBatch_Notifies(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		locks, other := r.lockMany(), r.newManager(r.config())
-		require.NoError(t, other.Ping(t.Context())) // a node is listened to once it is connected
+		require.NoError(t, other.Ping(t.Context())) // a manager subscribes only on connected nodes
 		won := r.lockAsync(other, "9")
 		advance(rtt)
 		require.NoError(t, errors.Join(r.unlockAtOnce(locks)...))

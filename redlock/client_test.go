@@ -167,7 +167,7 @@ func TestClient_DialerHangs(t *testing.T) {
 			return r.net.DialContext(ctx, network, address)
 		}
 		m := r.newManager(onClient(r.newClient(redis.Options{Dialer: dial})))
-		require.NoError(t, m.Ping(t.Context()))
+		r.mustUnlock(r.mustLock(m, "a"))
 		hangs.Store(true)
 		r.nodes[0].Kill()
 		for range 3 {
@@ -193,6 +193,8 @@ func TestClient_Replica(t *testing.T) {
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		r.nodes[0].SetRole("master")
+		advance(20 * time.Second)
+		r.mustLock(r.Manager, "b")
 	})
 }
 
@@ -230,9 +232,10 @@ func TestClient_SilentServer(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		client := r.newClient(redis.Options{ReadTimeout: -1})
 		m := r.newManager(onClient(client))
-		require.NoError(t, m.Ping(t.Context()))
+		r.mustUnlock(r.mustLock(m, "a"))
 		r.nodes[0].Pause()
-		_, _ = m.TryLock(t.Context(), "a")
+		_, err := m.TryLock(t.Context(), "a")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		advance(time.Minute)
 		require.Between(t, "connections of the pool", client.PoolStats().TotalConns, 0, 1)
 	})
@@ -249,6 +252,7 @@ func TestClient_Limiter(t *testing.T) {
 		time.AfterFunc(1800*time.Millisecond, func() { refusing.Store(false) })
 		r.mustUnlock(r.mustLock(a.Manager, "a"))
 		require.Equal(t, "SCRIPT commands", countCommands(r.nodes[0], "SCRIPT"), handshakes)
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -422,12 +426,9 @@ func TestClient_HelloKeepsProtocol(t *testing.T) {
 func TestClient_NoReadTimeout(t *testing.T) {
 	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		c := useClient(r, redis.Options{ReadTimeout: -1})
-		for i := range 5 {
-			if err := r.Do(t.Context(), "b", noWork); err != nil {
-				t.Errorf("a minute after drop %d: %v; the client's ping: %v", i, err, c.Ping(t.Context()).Err())
-				break
-			}
+		useClient(r, redis.Options{ReadTimeout: -1})
+		for range 5 {
+			require.NoError(t, r.Do(t.Context(), "b", noWork))
 			r.dropConnections()
 			_ = r.Do(t.Context(), "a", noWork)
 			sleep(time.Minute)

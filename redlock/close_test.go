@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,8 +42,8 @@ func TestClose_ReleasesEverything(t *testing.T) {
 		}
 		require.Equal(t, "Err", lock.Err(), redlock.ErrReleased)
 		require.Equal(t, "resumed.Err", resumed.Err(), redlock.ErrReleased)
-		if r.clients == nil && len(r.nodes[0].Conns()) != 0 {
-			t.Error("a connection is left")
+		if r.clients == nil {
+			require.Equal(t, "connections", len(r.nodes[0].Conns()), 0)
 		}
 		for _, client := range r.clients {
 			require.NoError(t, client.Ping(t.Context()).Err())
@@ -67,10 +68,11 @@ func TestClose_CallsInProgress(t *testing.T) {
 			"Extend":  func(ctx context.Context) error { return lock.Extend(ctx, 0) },
 			"Inspect": func(ctx context.Context) error { _, err := r.Inspect(ctx, "a"); return err },
 		}
+		ctx := withTimeout(t, time.Minute)
 		var ended sync.WaitGroup
 		for name, call := range calls {
 			ended.Go(func() {
-				if err := call(context.Background()); !errors.Is(err, redlock.ErrClosed) {
+				if err := call(ctx); !errors.Is(err, redlock.ErrClosed) {
 					t.Errorf("%s = %v, want ErrClosed", name, err)
 				}
 			})
@@ -177,14 +179,14 @@ func TestClose_BlockedUserCode(t *testing.T) {
 func TestClose_NoDeadline(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(r *rig){
-		"the server has died":          func(r *rig) { r.nodes[0].Kill() },
-		"it hangs":                     func(r *rig) { r.nodes[0].Pause() },
-		"the user's client was closed": func(r *rig) { _ = r.clients[0].Close() },
+		"killed":        func(r *rig) { r.nodes[0].Kill() },
+		"paused":        func(r *rig) { r.nodes[0].Pause() },
+		"client closed": func(r *rig) { _ = r.clients[0].Close() },
 	} {
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithNoExpiry()}} {
 			t.Run(fmt.Sprintf("%s, no expiry %v", name, opts != nil), func(t *testing.T) {
 				onClients(t, 3, func(t *testing.T, r *rig) {
-					if name != "the user's client was closed" {
+					if name != "client closed" {
 						r.Manager = r.newManager(redlock.Config{})
 					}
 					r.mustLock(r.Manager, "a", opts...)
@@ -315,7 +317,7 @@ func TestClose_SilentSentinels(t *testing.T) {
 		for _, f := range fakes {
 			f.Pause()
 		}
-		advance(1050 * time.Millisecond) // they are being asked
+		advance(1050 * time.Millisecond) // a query is in flight
 		require.NoError(t, r.Close(canceledContext(t)))
 	})
 }
@@ -339,7 +341,7 @@ func TestClose_CanceledWorkers(t *testing.T) {
 	for name, opts := range map[string][]redlock.LockOption{
 		"generated": nil,
 		"token":     {jobToken},
-		"no expiry": {jobToken, redlock.WithNoExpiry()},
+		"no expiry": permanentJob,
 	} {
 		for step := range 12 {
 			t.Run(fmt.Sprint(name, "/", step), func(t *testing.T) {
@@ -347,15 +349,21 @@ func TestClose_CanceledWorkers(t *testing.T) {
 					r.connect()
 					r.setRoundTrip(rtt)
 					ctx, cancel := context.WithCancel(t.Context())
+					var jobs atomic.Int64
+					job := func(ctx context.Context, _ *redlock.Lock) error {
+						jobs.Add(1)
+						sleep(rtt)
+						return ctx.Err()
+					}
 					var workers sync.WaitGroup
 					for i := range 16 {
 						workers.Go(func() {
 							sleep(time.Duration(i) * rtt / 16)
 							for ctx.Err() == nil {
-								_ = r.Do(ctx, fmt.Sprint("job", i), func(ctx context.Context, _ *redlock.Lock) error {
-									<-withTimeout(t, rtt).Done()
-									return ctx.Err()
-								}, opts...)
+								if err := r.Do(ctx, fmt.Sprint("job", i), job, opts...); err != nil && ctx.Err() == nil {
+									t.Errorf("Do = %v before the cancellation, want nil", err)
+									return
+								}
 							}
 						})
 					}
@@ -363,6 +371,7 @@ func TestClose_CanceledWorkers(t *testing.T) {
 					cancel()
 					require.NoError(t, r.Close(t.Context()))
 					workers.Wait()
+					requireAtLeast(t, "jobs", jobs.Load(), 1)
 					for _, node := range r.nodes {
 						if keys := node.Keys(); len(keys) > 0 {
 							t.Errorf("keys after Close = %q, want none", keys)
@@ -483,7 +492,7 @@ func TestClose_AbandonedKeys(t *testing.T) {
 		advance(5 * time.Second)
 		r.requireKeys("a", 2)
 		if err := r.Close(t.Context()); !strings.HasSuffix(fmt.Sprint(err), nodeAddress(0)+", "+nodeAddress(1)) {
-			t.Errorf("got %v, want the two nodes", err)
+			t.Errorf("Close = %v, want an error that ends with the two nodes", err)
 		}
 	})
 }

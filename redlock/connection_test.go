@@ -41,6 +41,7 @@ func TestConnection_OnePerNode(t *testing.T) {
 		synctest.Wait()
 		each(r.nodes, func(node *fakeredis.Node) {
 			require.Equal(t, "connections", len(node.Conns()), 1)
+			require.Equal(t, "remaining keys", len(node.Keys()), 0)
 		})
 	})
 }
@@ -83,13 +84,13 @@ func TestConnection_NodeReturns(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
-		"cut off":        func(node *fakeredis.Node) { node.Blackhole(true) },
-		"it had no room": func(node *fakeredis.Node) { node.SetMaxClients(1); node.KillClients() },
+		"cut off":    func(node *fakeredis.Node) { node.Blackhole(true) },
+		"maxclients": func(node *fakeredis.Node) { node.SetMaxClients(1); node.KillClients() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 				r.connect()
-				if name == "it had no room" {
+				if name == "maxclients" {
 					if c, err := r.net.DialContext(t.Context(), "tcp", nodeAddress(1)); err == nil {
 						defer c.Close()
 					}
@@ -145,7 +146,7 @@ func TestConnection_UnexpectedReply(t *testing.T) {
 					return a
 				})
 				_, err := r.TryLock(t.Context(), "a")
-				if broken == "$-1\r\n$-1\r\n" { // the first of the two is a good answer
+				if broken == "$-1\r\n$-1\r\n" { // the first of the two is a valid reply
 					require.NoError(t, err)
 				} else {
 					require.ErrorIs(t, err, redlock.ErrNoQuorum)
@@ -256,9 +257,7 @@ func TestConnection_DeadSubscription(t *testing.T) {
 		})
 		advance(12 * time.Second)
 		r.mustUnlock(lock)
-		if len(won) == 0 {
-			t.Error("the waiter missed the release")
-		}
+		require.Equal(t, "waiters with the lock", len(won), 1)
 	})
 }
 
@@ -286,6 +285,7 @@ func TestConnection_Burst(t *testing.T) {
 		start := time.Now()
 		require.NoError(t, released.Unlock(t.Context()))
 		require.Between(t, "elapsed time", time.Since(start), 0, 80*time.Millisecond)
+		r.requireKeys("released", 0)
 		callers.Wait()
 		require.NoError(t, renewed.Err())
 	})

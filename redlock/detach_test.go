@@ -13,8 +13,8 @@ import (
 func TestDetach_KeepsKeys(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{
-		"a plain lock": nil, "a renewed one": {redlock.WithAutoRenew()}, "one without expiry": {redlock.WithNoExpiry()},
-		"a given token": {redlock.WithToken("mine")},
+		"plain": nil, "renewed": {redlock.WithAutoRenew()}, "no expiry": {redlock.WithNoExpiry()},
+		"chosen token": {redlock.WithToken("mine")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
@@ -46,7 +46,7 @@ func TestDetach_AcquireInDoubt(t *testing.T) {
 		advance(3 * time.Second)
 		require.NoError(t, second.Detach())
 		r.nodes[2].Resume()
-		r.nodes[2].Set("a", "mine", time.Minute) // as its successor heals it
+		r.nodes[2].Set("a", "mine", time.Minute) // as a repair by its successor would
 		advance(cleanupTime)
 		r.requireKeys("a", 3)
 		advance(time.Minute) // else Close reports the key, which may be that of the first lock

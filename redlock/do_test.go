@@ -2,7 +2,6 @@ package redlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -26,18 +25,22 @@ func loopDo(r *rig, callers int) *atomic.Int64 {
 	for range callers {
 		loops.Go(func() {
 			for r.t.Context().Err() == nil {
-				_ = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
+				ran := false
+				err := r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
+					ran = true
 					turns.Add(1)
 					sleep(20 * time.Millisecond)
 					return nil
 				})
+				if !ran && r.t.Context().Err() == nil {
+					r.t.Errorf("Do = %v without calling its function", err)
+					return
+				}
 			}
 		})
 	}
 	return turns
 }
-
-var errWork = errors.New("work failed")
 
 // Do calls its function with the lock held, passes on its error or panic, and releases the lock
 // however the function ends.
@@ -116,7 +119,7 @@ func TestDo_Renews(t *testing.T) {
 	})
 }
 
-// ErrReleaseFailed tells finished work from work that never ran.
+// ErrReleaseFailed distinguishes finished work from work that never ran.
 func TestDo_ReleaseFailed(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -183,7 +186,8 @@ func TestDo_Fairness(t *testing.T) {
 					advance(110 * time.Millisecond)
 					before := turns.Load()
 					require.NoError(t, far.Do(withTimeout(t, 5*time.Second), "a", noWork))
-					require.Between(t, fmt.Sprintf("turns waited %v away from %d callers", distance, callers), turns.Load()-before, 0, maxTurns)
+					what := fmt.Sprintf("turns waited %v away from %d callers", distance, callers)
+					require.Between(t, what, turns.Load()-before, 0, maxTurns)
 					requireAtLeast(t, "turns of the looping process", turns.Load(), 1)
 				}
 			})

@@ -50,7 +50,7 @@ func TestDrift_LateTimer(t *testing.T) {
 		require.NoError(t, m.hold(l))
 		l.lease.until = start
 		if err := ask(l); !errors.Is(err, ErrExpired) || l.lease.context().Err() == nil {
-			t.Errorf("%s: error = %v and Done is closed: %v, want ErrExpired and true", name, err, l.lease.context().Err() != nil)
+			t.Errorf("%s: error = %v and context error = %v, want ErrExpired and Canceled", name, err, l.lease.context().Err())
 		}
 		require.NoError(t, m.Close(t.Context()))
 	}

@@ -129,9 +129,9 @@ func TestDrop_PendingRelease(t *testing.T) {
 // would fail the bubble.
 func TestDrop_ClosedClient(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
-		"generated token":  {redlock.WithNoExpiry()},
-		"given token":      {redlock.WithTTL(time.Hour), jobToken},
-		"given, no expiry": {redlock.WithNoExpiry(), jobToken},
+		"generated token":   {redlock.WithNoExpiry()},
+		"chosen token":      {redlock.WithTTL(time.Hour), jobToken},
+		"chosen, no expiry": {redlock.WithNoExpiry(), jobToken},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		client := r.newClient(redis.Options{})
 		lock := r.mustLock(newUnownedManager(r, onClient(client)), "a", opts...)

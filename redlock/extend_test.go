@@ -21,9 +21,7 @@ func TestExtend_ResetsTTL(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		advance(6 * time.Second)
 		require.NoError(t, lock.Extend(t.Context(), 0))
-		if got, want := lock.Remaining(), 10*time.Second-102*time.Millisecond; got != want {
-			t.Errorf("%v is left, want %v", got, want)
-		}
+		require.Equal(t, "Remaining", lock.Remaining(), 10*time.Second-102*time.Millisecond)
 		require.NoError(t, lock.Extend(t.Context(), time.Minute))
 		synctest.Wait()
 		each(r.nodes, func(node *fakeredis.Node) {
@@ -63,7 +61,9 @@ func TestExtend_KeepsLongerTTL(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
 		want := r.nodes[0].PTTL("a")
+		before := r.commandCount()
 		require.NoError(t, lock.Extend(t.Context(), time.Second))
+		requireAtLeast(t, "commands of Extend", r.commandCount()-before, 1)
 		if got := r.nodes[0].PTTL("a"); got != want {
 			t.Errorf("PTTL = %v, want %v", got, want)
 		}
@@ -176,10 +176,8 @@ func TestExtendBy_AddsToRemaining(t *testing.T) {
 		advance(3 * time.Second)
 		left := lock.Remaining()
 		require.NoError(t, lock.ExtendBy(t.Context(), 4*time.Second))
-		got, want := lock.Remaining(), left+4*time.Second
-		if got < want || got > want+2*time.Millisecond {
-			t.Errorf("%v is left, want %v", got, want)
-		}
+		want := left + 4*time.Second
+		require.Between(t, "Remaining", lock.Remaining(), want, want+2*time.Millisecond)
 		for _, d := range []time.Duration{0, -1} {
 			requirelock.ConfigError(t, lock.ExtendBy(t.Context(), d), "d")
 		}

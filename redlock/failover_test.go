@@ -83,7 +83,7 @@ func TestFailover_WritableReplica(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].SetRole("slave")
-		advance(6 * time.Second) // it refuses nothing: only a question tells its role
+		advance(6 * time.Second) // it refuses nothing, so only a periodic check reveals its role
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 2)
 	})
@@ -101,7 +101,7 @@ func TestFailover_DemotedMaster(t *testing.T) {
 	})
 }
 
-// A demoted master gives no answer about a lock, although it would run a script that only reads.
+// A demoted master reports nothing about a lock, although it would run a script that only reads.
 func TestFailover_StaleReads(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *redlock.Lock) error{

@@ -76,7 +76,7 @@ func TestFence_Increases(t *testing.T) {
 					}
 				}
 				lock, err := managers[rng.IntN(2)].Lock(t.Context(), "a", redlock.WithFence())
-				for errors.Is(err, redlock.ErrNoQuorum) && cfg.RestartGuard > 0 { // two are kept out
+				for errors.Is(err, redlock.ErrNoQuorum) && cfg.RestartGuard > 0 { // two are quarantined
 					lock, err = r.Lock(t.Context(), "a", redlock.WithFence())
 				}
 				if err != nil {
@@ -114,12 +114,12 @@ func TestFence_Stable(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), redlock.WithAutoRenew(), redlock.WithTTL(time.Minute))
 		fence := lock.Fence()
 		r.nodes[0].FlushAll()
-		require.NoError(t, lock.Extend(t.Context(), 0))
+		r.mustExtend(lock, 2*time.Minute)
 		advance(5 * time.Minute)
 		r.requireKeys("a", 3)
 		state, err := r.Inspect(t.Context(), "a")
 		if err != nil || state.Fence != fence || state.Token != lock.Token() || lock.Fence() != fence || !lock.Valid() {
-			t.Errorf("got %+v, %v, want the fence %d", state, err, fence)
+			t.Errorf("Inspect = %+v, %v; want a valid lock with the fencing token %d", state, err, fence)
 		}
 		require.NoError(t, lock.Detach())
 		resumed, err := r.Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
@@ -134,11 +134,11 @@ func TestFence_Stable(t *testing.T) {
 func TestFence_ResumeNodeDown(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
-		"one that expires": redlock.WithTTL(time.Hour), "one without expiry": redlock.WithNoExpiry(),
+		"TTL": redlock.WithTTL(time.Hour), "no expiry": redlock.WithNoExpiry(),
 	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
 		advanceFences(r.nodes[0], 5*time.Second)
 		r.connect()
-		r.nodes[2].SetDelay(0, 10*time.Millisecond) // it is not told the fence that the others agree on
+		r.nodes[2].SetDelay(0, 10*time.Millisecond) // it misses the write-back of the fencing token
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), expiry)
 		advance(2 * time.Minute) // what does not expire has been confirmed, there too
 		require.NoError(t, lock.Detach())
@@ -239,7 +239,7 @@ func TestFence_PausedHolder(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("without the check, %d of %d writes would have come from a holder of the past", stale, 60**rounds)
+	t.Logf("without the check, %d of %d writes would have come from a stale holder", stale, 60**rounds)
 	if stale == 0 {
 		t.Error("no holder was late: this proves nothing")
 	}
@@ -257,7 +257,7 @@ func TestFence_NoQuorum(t *testing.T) {
 		r.nodes[1].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if strings.HasPrefix(c.Name, "EVAL") {
 				asked++
-				a.Drop = asked > 1 // the question for its fence
+				a.Drop = asked > 1 // the write-back of the fencing token
 			}
 			return a
 		})
@@ -280,7 +280,7 @@ func TestFence_LateGrantNodeDown(t *testing.T) {
 		r.nodes[0].Kill()
 		s, err := r.Inspect(t.Context(), "a")
 		if err != nil || s.Fence != l.Fence() {
-			t.Errorf("got %d, %v, want %d", s.Fence, err, l.Fence())
+			t.Errorf("Inspect = fencing token %d, %v; want %d", s.Fence, err, l.Fence())
 		}
 		require.NoError(t, l.Detach())
 	})

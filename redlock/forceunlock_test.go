@@ -114,7 +114,7 @@ func TestForceUnlock_OwnLock(t *testing.T) {
 		require.NoError(t, r.ForceUnlock(t.Context(), "a"))
 		require.Equal(t, "Err", lock.Err(), redlock.ErrLost)
 		require.Equal(t, "kept.Valid", kept.Valid(), true)
-		<-won
+		require.Receive(t, "the waiter's lock", won)
 		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }

@@ -70,7 +70,9 @@ func onThree(f func(t *testing.T, r *rig) error) func(t *testing.T) error {
 }
 
 // withLock is onThree for a call that needs a lock on "report".
-func withLock(f func(t *testing.T, r *rig, lock *redlock.Lock) error, opts ...redlock.LockOption) func(t *testing.T) error {
+func withLock(
+	f func(t *testing.T, r *rig, lock *redlock.Lock) error, opts ...redlock.LockOption,
+) func(t *testing.T) error {
 	return onThree(func(t *testing.T, r *rig) error { return f(t, r, r.mustLock(r.Manager, "report", opts...)) })
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-var update = flag.Bool("update", false, "write the golden files in place of comparing with them")
+var update = flag.Bool("update", false, "rewrite the golden files instead of comparing with them")
 
 // An errorCase is an error that a user can meet, and the way to cause it.
 type errorCase struct {
@@ -26,12 +26,10 @@ func compareWithGolden(t *testing.T, file, got string) {
 	if *update {
 		require.NoError(t, os.WriteFile(file, []byte(got), 0o600))
 	}
-	golden, err := os.ReadFile(file)
-	require.NoError(t, err)
-	want := strings.Split(strings.ReplaceAll(string(golden), "\r\n", "\n"), "\n")
+	want := strings.Split(strings.ReplaceAll(readFile(t, file), "\r\n", "\n"), "\n")
 	for i, line := range strings.Split(got, "\n") {
 		if i >= len(want) || line != want[i] {
-			t.Fatalf("line %d of %s is now\n%s", i+1, file, line)
+			t.Fatalf("line %d of %s is now\n%s\nwant\n%s", i+1, file, line, want[min(i, len(want)-1)])
 		}
 	}
 	if n := strings.Count(got, "\n") + 1; n != len(want) {
@@ -46,5 +44,6 @@ func readFile(t *testing.T, path string) string {
 	return string(text)
 }
 
+// linuxErrorTexts replaces the system's error texts with those of Linux.
 var linuxErrorTexts = strings.NewReplacer(syscall.ENOENT.Error(), "no such file or directory",
 	syscall.ECONNREFUSED.Error(), "connection refused", syscall.ECONNRESET.Error(), "connection reset by peer")

@@ -236,7 +236,7 @@ func (tr *transcript) ofThreeNodes(r *rig) {
 	tr.follow(r)
 	for _, other := range r.nodes[1:] {
 		other.Set("lock:report", "somebody else's", time.Minute)
-		other.SetDelay(time.Millisecond, 0) // once they have refused, the first is not asked any more
+		other.SetDelay(time.Millisecond, 0) // once they have refused, nothing more is sent to the first
 	}
 	tr.section("a try that failed where others had refused it: nobody is told", func() {
 		_, err := r.TryLock(ctx, "report")
@@ -302,7 +302,7 @@ func (tr *transcript) ofSettings(r *rig) {
 	require.NoError(r.t, m.Close(ctx)) // before its client
 }
 
-// ofSentinel records what a Sentinel is asked, in no order: two connections ask.
+// ofSentinel records the commands of a Sentinel. They come from two connections, in any order.
 func (tr *transcript) ofSentinel(t *testing.T) {
 	var mu sync.Mutex
 	var lines []string // guarded by mu

@@ -38,9 +38,9 @@ func guardAndTTL(d time.Duration, prefix string) redlock.Config {
 func TestGuard_DataLoss(t *testing.T) {
 	t.Parallel()
 	for name, forget := range map[string]func(*fakeredis.Node){
-		"a restart without data": func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() },
-		"FLUSHALL":               (*fakeredis.Node).FlushAll,
-		"a failover to a replica that lacks it": func(n *fakeredis.Node) {
+		"restart":  func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() },
+		"FLUSHALL": (*fakeredis.Node).FlushAll,
+		"failover": func(n *fakeredis.Node) {
 			n.SetRole("slave")
 			n.Do("DEL", "a")
 			n.SetRole("master")
@@ -183,7 +183,7 @@ func TestGuard_Raise(t *testing.T) {
 		_, err := raised.TryLock(t.Context(), "b", redlock.WithTTL(10*time.Second))
 		for _, err := range []error{err, lock.Extend(t.Context(), 10*time.Second), lock.ExtendBy(t.Context(), time.Second)} {
 			if !errors.Is(err, redlock.ErrNoQuorum) || r.nodes[0].PTTL("a") > time.Second {
-				t.Errorf("got %v, want ErrNoQuorum and an unchanged TTL", err)
+				t.Errorf("error = %v, want ErrNoQuorum and an unchanged TTL", err)
 			}
 		}
 		require.NoError(t, raised.Admit(t.Context()))
@@ -268,7 +268,7 @@ func TestGuard_RejectsRepair(t *testing.T) {
 		require.NoError(t, r.Admit(t.Context()))
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].FlushAll()
-		require.NoError(t, lock.Extend(t.Context(), 0))
+		r.mustExtend(lock, 5*time.Second)
 		advance(time.Millisecond)
 		r.requireKeys("a", 2)
 	})

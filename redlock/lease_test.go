@@ -76,7 +76,7 @@ func TestLease_ZeroLock(t *testing.T) {
 				got := fmt.Sprintln(held, lock.Valid(), lock.Remaining(), lock.TTL(), lock.Until().IsZero(), lock.Fence(),
 					lock.Carry(), lock.Resource()+lock.Token() == "", strings.Contains(fmt.Sprint(lock), "PANIC"))
 				if want := "false false 0s 0s true 0 <nil> true false\n"; got != want {
-					t.Errorf("got %q, want %q", got, want)
+					t.Errorf("accessors = %q, want %q", got, want)
 				}
 			})
 		})

@@ -54,7 +54,7 @@ func TestList_Describes(t *testing.T) {
 			{Resource: "d:0", Locked: true, Nodes: 3, Owner: "worker", Remaining: left},
 		}}
 		if got, err := r.ListAll(t.Context(), ""); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("got %+v, %v\nwant %+v", got, err, want)
+			t.Errorf("ListAll = %+v, %v\nwant %+v", got, err, want)
 		}
 		requireListed(t, r.List, "d:", "d:0")
 		r.mustUnlock(permit)

@@ -86,6 +86,7 @@ func TestMemory_Allocations(t *testing.T) {
 			}))
 		}
 		require.Between(t, "allocations of "+name+" and Unlock", least, 1, 16)
+		require.Equal(t, "len(Held)", len(m.Held()), 0)
 	}
 }
 

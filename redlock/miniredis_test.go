@@ -149,7 +149,7 @@ func TestMiniredis_HolderClock(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, lock.Err())
 			if err := request(lock); !errors.Is(err, redlock.ErrLost) || lock.Valid() {
-				t.Errorf("%s: got %v, want ErrLost", name, err)
+				t.Errorf("%s = %v, want ErrLost", name, err)
 			}
 		}
 	})
@@ -201,5 +201,6 @@ func TestMiniredis_Outage(t *testing.T) {
 		server.SetError("ERR broken")
 		_, err := m.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, "ERR broken")
 	})
 }

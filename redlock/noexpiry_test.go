@@ -90,7 +90,11 @@ func TestNoExpiry_Outage(t *testing.T) {
 					n.SetDelay(0, 10*time.Millisecond)
 					var faults sync.WaitGroup
 					faults.Go(func() {
-						for n.PTTL("a") != -1 {
+						for start := time.Now(); n.PTTL("a") != -1; {
+							if time.Since(start) > time.Second {
+								t.Error("the key's expiry was never removed")
+								return
+							}
 							sleep(time.Millisecond)
 						}
 						heal := fault(n)
@@ -121,6 +125,7 @@ func TestNoExpiry_CanceledAcquire(t *testing.T) {
 					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
 				}
 				advance(time.Second)
+				r.requireExecuted("a", 1)
 				r.requireKeys("a", 0)
 			})
 		})
@@ -140,7 +145,8 @@ func TestNoExpiry_SparesNextUser(t *testing.T) {
 				resetAt(r.nodes[0], k, true)
 				released := make(chan error, 1)
 				go func() { released <- lock.Unlock(t.Context()) }()
-				for r.nodes[0].Exists("a") {
+				for start := time.Now(); r.nodes[0].Exists("a"); {
+					require.Between(t, "time until the key is deleted", time.Since(start), 0, require.Deadline)
 					sleep(time.Millisecond)
 				}
 				r.nodes[0].Set("a", "job", 0)
@@ -168,7 +174,7 @@ func TestNoExpiry_Takeover(t *testing.T) {
 	})
 }
 
-// The token's next user is kept out while a delayed release may still reach its key.
+// The token's next user cannot acquire while a delayed release may still reach its key.
 func TestNoExpiry_DelayedRelease(t *testing.T) {
 	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
@@ -232,6 +238,7 @@ func TestNoExpiry_PersistDenied(t *testing.T) {
 		_, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry())
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		advance(cleanupTime)
+		r.requireExecuted("a", 3)
 		r.requireKeys("a", 0)
 	})
 }
@@ -240,7 +247,7 @@ func TestNoExpiry_PersistDenied(t *testing.T) {
 func TestNoExpiry_LongOutage(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
-		"a token of its own": {redlock.WithNoExpiry()}, "a given token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
+		"random token": {redlock.WithNoExpiry()}, "chosen token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		lock := r.mustLock(r.Manager, "a", opts...)
 		advance(time.Second) // every node keeps it without expiry when it was confirmed

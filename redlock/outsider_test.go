@@ -19,7 +19,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// refuseQueues answers every command that names a queue with an error.
+// refuseQueues replies to every command that names a queue with an error.
 func refuseQueues(r *rig, refusal string) {
 	each(r.nodes, func(n *fakeredis.Node) {
 		n.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {

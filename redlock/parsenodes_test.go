@@ -63,7 +63,7 @@ func TestParseNodes_Cluster(t *testing.T) {
 		for _, text := range []string{input, string(encoded)} {
 			nodes, err := redlock.ParseNodes(text)
 			if !reflect.DeepEqual(nodes, []redlock.Node{want}) || want.String() != "cluster:"+want.Cluster[0] {
-				t.Errorf("%s: got %v, %v; want the seeds %s", text, nodes, err, seeds)
+				t.Errorf("ParseNodes(%s) = %v, %v; want the seeds %s", text, nodes, err, seeds)
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func TestParseNodes_WrappedClient(t *testing.T) {
 		redlock.Node{Client: cluster, Replicas: 1, ConnectTimeout: time.Second}, outer{&inner{cluster}}, cycle,
 	})
 	if want := "[cluster:127.0.0.1:1 cluster:127.0.0.1:1 client]"; fmt.Sprint(nodes) != want {
-		t.Errorf("got %v, %v; want %s", nodes, err, want)
+		t.Errorf("ParseNodes = %v, %v; want %s", nodes, err, want)
 	}
 	for _, client := range []any{ring, inner{ring}, &outer{&inner{inner{ring}}}} {
 		_, err := redlock.ParseNodes(client)
@@ -151,7 +151,7 @@ func TestParseNodes_TrailingComma(t *testing.T) {
 		want, _ := redlock.ParseNodes(fmt.Sprintf(format, ""))
 		got, err := redlock.ParseNodes(fmt.Sprintf(format, ","))
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
-			t.Errorf("%q: got %v, %v; want %v", format, got, err, want)
+			t.Errorf("ParseNodes(%q) = %v, %v; want %v", format, got, err, want)
 		}
 	}
 	if nodes, err := redlock.ParseNodes("redis://a?password=p,"); err != nil || nodes[0].Password != "p," {
@@ -175,7 +175,7 @@ func TestParseNodes_Punctuation(t *testing.T) {
 		} {
 			text := fmt.Sprintf(format, pair[0], pair[1])
 			if got, err := redlock.ParseNodes(text); !reflect.DeepEqual(got, want) {
-				t.Errorf("%s: got %v, %v; want %v", text, got, err, want)
+				t.Errorf("ParseNodes(%s) = %v, %v; want %v", text, got, err, want)
 			}
 		}
 	}
@@ -217,7 +217,7 @@ func TestParseNodes_SentinelScheme(t *testing.T) {
 	} {
 		want, _ := redlock.ParseNode(same)
 		if got, err := redlock.ParseNodes(text); err != nil || !reflect.DeepEqual(got, []redlock.Node{want}) {
-			t.Errorf("%s: got %v, %v; want the node of %s", text, got, err, same)
+			t.Errorf("ParseNodes(%s) = %v, %v; want the node of %s", text, got, err, same)
 		}
 	}
 }

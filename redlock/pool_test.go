@@ -276,5 +276,6 @@ func TestPool_AfterRestart(t *testing.T) {
 		r.nodes[0].Start()
 		advance(time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		r.requireKeys("a", 0)
 	})
 }

@@ -375,7 +375,12 @@ func (c *contest) loop(ctx context.Context, m *redlock.Manager, opts ...redlock.
 	c.loops.Go(func() {
 		for ctx.Err() == nil {
 			before := c.turns.Load()
+			start := time.Now()
 			lock, err := m.Lock(ctx, "a", opts...)
+			if err != nil && ctx.Err() == nil && time.Since(start) == 0 {
+				c.r.t.Errorf("Lock = %v at once, want it to wait", err)
+				return
+			}
 			if passed := c.turns.Load() - before; passed > c.mostPassed.Load() {
 				c.mostPassed.Store(passed)
 			}
@@ -459,7 +464,7 @@ func TestQueue_LocalWaiter(t *testing.T) {
 	})
 }
 
-// TryLock takes a free lock although others wait, unless it is told not to.
+// TryLock takes a free lock although others wait, unless WithoutBarging is set.
 func TestQueue_Barging(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {

@@ -25,7 +25,7 @@ func TestQuorum_FailedMinority(t *testing.T) {
 		start := time.Now()
 		for range 20 {
 			lock := r.mustLock(r.Manager, "a")
-			require.NoError(t, lock.Extend(t.Context(), 0))
+			r.mustExtend(lock, time.Minute)
 			requirelock.Locked(t, r.Manager, "a", true)
 			r.mustUnlock(lock)
 		}

@@ -33,11 +33,11 @@ func executeLate(node *fakeredis.Node, lose bool) (now func()) {
 func TestRelease_CutAcquire(t *testing.T) {
 	t.Parallel()
 	for name, cut := range map[string]fakeredis.Action{
-		"before it is executed":      {Cut: true},
-		"after it is executed":       {CutReply: true},
-		"in the middle of its reply": {CutReply: true, CutAt: 3},
-		"reply lost":                 {DropReply: true},
-		"request lost":               {Drop: true},
+		"before it is executed": {Cut: true},
+		"after it is executed":  {CutReply: true},
+		"within the reply":      {CutReply: true, CutAt: 3},
+		"reply lost":            {DropReply: true},
+		"request lost":          {Drop: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
@@ -52,11 +52,12 @@ func TestRelease_CutAcquire(t *testing.T) {
 					})
 				}
 				if lock, err := r.TryLock(t.Context(), "a", redlock.WithTTL(time.Minute)); err == nil {
-					r.mustUnlock(lock) // a user's client may have asked again
+					r.mustUnlock(lock) // a user's client may have retried
 				} else if !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("TryLock = %v, want nil or ErrNoQuorum", err)
 				}
 				advance(2 * cleanupTime)
+				r.requireExecuted("a", 1)
 				r.requireKeys("a", 0)
 			})
 		})
@@ -81,6 +82,7 @@ func TestRelease_LateAcquire(t *testing.T) {
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				advance(5 * time.Second) // the connections have been given up and remade
 				r.requireKeys("a", 0)
+				r.requireExecuted("a", 3)
 				execute[0]()
 				execute[1]()
 				advance(20 * time.Second)
@@ -123,6 +125,9 @@ func TestRelease_FollowsAcquire(t *testing.T) {
 				_, err := r.TryLock(ctx, "a", redlock.WithTTL(time.Minute))
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				advance(2 * cleanupTime)
+				if name == "on the way" { // otherwise, the acquire may never be sent
+					r.requireExecuted("a", 3)
+				}
 				r.requireKeys("a", 0)
 			})
 		})
@@ -142,6 +147,7 @@ func TestRelease_PausedServer(t *testing.T) {
 				advance(stopped)
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
 				advance(cleanupTime)
+				r.requireExecuted("a", 3)
 				r.requireKeys("a", 0)
 			})
 		})

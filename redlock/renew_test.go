@@ -214,9 +214,7 @@ func TestRenew_RepairLastsAsLong(t *testing.T) {
 		require.NoError(t, lock.ExtendBy(t.Context(), time.Hour))
 		r.nodes[2].FlushAll()
 		advance(time.Minute + time.Second) // it is confirmed once a minute
-		if left, want := r.nodes[2].PTTL("a"), lock.Remaining(); left < want || left > want+time.Minute {
-			t.Errorf("the node keeps it for %v, and it is trusted for %v", left, want)
-		}
+		require.Between(t, "PTTL on node 2", r.nodes[2].PTTL("a"), lock.Remaining(), lock.Remaining()+time.Minute)
 		advance(20 * time.Second)
 		r.nodes[1].FlushAll()
 		requirelock.Taken(t, other, "a")

@@ -3,7 +3,6 @@ package redlock_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
@@ -18,10 +17,8 @@ func TestRepair_SparesOtherHolder(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[2].FlushAll()
 		r.nodes[2].Set("a", "theirs", time.Minute)
-		require.NoError(t, lock.Extend(t.Context(), time.Minute))
-		synctest.Wait()
-		require.NoError(t, lock.Unlock(t.Context()))
-		synctest.Wait()
+		r.mustExtend(lock, time.Minute)
+		r.mustUnlock(lock)
 		require.Equal(t, "GET a on node 2", r.nodes[2].Get("a"), "theirs")
 	})
 }
@@ -55,7 +52,7 @@ func TestRepair_BesideWaiters(t *testing.T) {
 							advance(11 * time.Second)
 							require.NoError(t, l.Err())
 						} else {
-							require.NoError(t, l.Extend(t.Context(), 0))
+							r.mustExtend(l, l.TTL())
 						}
 					})
 				})
@@ -79,7 +76,9 @@ func TestRepair_BareMajority(t *testing.T) {
 				}, func(t *testing.T, r *rig, op func(*redlock.Lock, *testing.T) error) {
 					lock := r.lockOnBareMajority()
 					fault(r.nodes[0])
+					before := len(r.nodes[1].Commands())
 					require.NoError(t, op(lock, t))
+					requireAtLeast(t, "commands on node 1", len(r.nodes[1].Commands())-before, 1)
 				})
 			})
 		}

@@ -45,7 +45,7 @@ func TestReplicas_Acknowledged(t *testing.T) {
 		require.NoError(t, err)
 		for _, c := range node.Commands() {
 			if c.Name == "WAIT" && c.Args[1] == "0" {
-				t.Error("a timeout of 0 blocks the connection for ever")
+				t.Error("WAIT was sent with a timeout of 0, which blocks the connection forever")
 			}
 		}
 	})

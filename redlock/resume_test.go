@@ -132,7 +132,7 @@ func TestResume_NoQuorum(t *testing.T) {
 func TestResume_AlreadyHeld(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
-		"a random token": nil, "a given one": {redlock.WithToken("mine")},
+		"random token": nil, "chosen token": {redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		token := r.mustLock(r.Manager, "a", opts...).Token()
 		each(r.nodes, (*fakeredis.Node).Pause)
@@ -182,7 +182,7 @@ func TestResume_MixedFences(t *testing.T) {
 		r.nodes[1].Set("a", "job1", time.Minute)
 		lock, err := r.Resume(t.Context(), "a", "job1")
 		require.NoError(t, err)
-		require.NoError(t, lock.Extend(t.Context(), 0))
+		r.mustExtend(lock, time.Hour)
 		advance(time.Second)
 	})
 }

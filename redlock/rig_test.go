@@ -45,6 +45,8 @@ var (
 	// shortTimeout makes a call fail after 250ms without a reply, and disables its retry.
 	shortTimeout = redlock.Config{NodeTimeout: 250 * time.Millisecond}
 
+	errWork = errors.New("work failed")
+
 	jobToken     = redlock.WithToken("job")
 	permanentJob = []redlock.LockOption{jobToken, redlock.WithNoExpiry()}
 )
@@ -261,6 +263,18 @@ func (r *rig) mustUnlock(lock *redlock.Lock) {
 	if err := lock.Unlock(r.t.Context()); err != nil {
 		r.t.Fatalf("Unlock of %q = %v, want nil", lock.Resource(), err)
 	}
+	require.ErrorIs(r.t, lock.Err(), redlock.ErrReleased)
+	synctest.Wait()
+}
+
+// mustExtend extends lock to ttl, which must outlast its validity. Nodes without a delay have
+// all replied when it returns.
+func (r *rig) mustExtend(lock *redlock.Lock, ttl time.Duration) {
+	r.t.Helper()
+	until := lock.Until()
+	if err := lock.Extend(r.t.Context(), ttl); err != nil || !lock.Until().After(until) {
+		r.t.Fatalf("Extend(%v) = %v and moved Until by %v, want a later Until", ttl, err, lock.Until().Sub(until))
+	}
 	synctest.Wait()
 }
 
@@ -304,6 +318,19 @@ func (r *rig) requireKeys(key string, want int) {
 	if got != want {
 		r.t.Fatalf("%d nodes have %q, want %d", got, key, want)
 	}
+}
+
+// requireExecuted requires that at least want nodes have executed a command for key. It shows that
+// a key is absent because it was released, and not because nothing was sent.
+func (r *rig) requireExecuted(key string, want int) {
+	r.t.Helper()
+	got := 0
+	for _, node := range r.nodes {
+		if slices.ContainsFunc(node.Commands(), func(c fakeredis.Command) bool { return slices.Contains(c.Args, key) }) {
+			got++
+		}
+	}
+	requireAtLeast(r.t, fmt.Sprintf("nodes that executed a command for %q", key), got, want)
 }
 
 // requireExclusion requires that m cannot acquire "a" while holder is valid. Then it releases holder.

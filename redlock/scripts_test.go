@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
-	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -16,7 +16,7 @@ func TestScripts_Flush(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes, (*fakeredis.Node).ScriptFlush)
-		require.NoError(t, lock.Extend(t.Context(), 0))
+		r.mustExtend(lock, time.Minute)
 		each(r.nodes, (*fakeredis.Node).ScriptFlush)
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)
@@ -38,6 +38,7 @@ func TestScripts_FlushDuringLoad(t *testing.T) {
 		node.OnCommand(nil)
 		node.Deny("eval")
 		r.mustUnlock(r.mustLock(r.newManager(redlock.Config{}), "a"))
+		r.requireKeys("a", 0)
 	})
 }
 
@@ -60,7 +61,6 @@ func TestScripts_NotSentAgain(t *testing.T) {
 				size += len(fmt.Sprintf("$%d\r\n%s\r\n", len(arg), arg))
 			}
 		}
-		t.Log(len(commands), "commands,", size, "bytes")
 		if size >= 1500 {
 			t.Errorf("the first lock sent %d bytes, want less than 1500: %v", size, commands)
 		}

@@ -56,6 +56,7 @@ func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
 		if text := fmt.Sprint(err); err == nil || strings.Contains(text, "s3cret") || strings.Contains(text, "us3r") {
 			t.Fatalf("TryLock = %v, want an error without the credentials", err)
 		}
+		require.Equal(t, "failed nodes", require.ErrorAs[*redlock.QuorumError](t, err).Failed, 1)
 		advance(cleanupTime)
 	}
 }
@@ -73,6 +74,7 @@ func TestSecret_Token(t *testing.T) {
 			node.FailWith("evalsha", "ERR unknown command 'EVALSHA', with args beginning with: '"+token+"'")
 		})
 		failed := lock.Extend(t.Context(), 0)
+		require.ErrorContains(t, failed, "unknown command")
 		synctest.Wait() // the last node's reply updates the lock, which is copied below without its mutex
 		for _, value := range []any{
 			lock, []*redlock.Lock{lock}, r.Manager, reflect.ValueOf(lock).Elem().Interface(), // by value, which go vet refuses
@@ -121,9 +123,7 @@ func TestSecret_NodeName(t *testing.T) {
 	t.Parallel()
 	n := redlock.Node{Host: "h", Password: "pw", DB: 2}
 	want := `h:6379/2 h:6379/2 "h:6379/2"  h:6379/2 <nil>`
-	if got := fmt.Sprintf("%v %+v %q %9s %v", n, &n, n, n, (*redlock.Node)(nil)); got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
+	require.Equal(t, "Sprintf", fmt.Sprintf("%v %+v %q %9s %v", n, &n, n, n, (*redlock.Node)(nil)), want)
 }
 
 // An error reply that repeats the arguments of AUTH does not reveal the password.

@@ -20,7 +20,7 @@ type fakeSentinel struct {
 	mu     sync.Mutex
 	master int  // of the rig's nodes; guarded by mu
 	epoch  int  // guarded by mu
-	secret bool // it does not tell the epoch; guarded by mu
+	secret bool // it does not report the epoch; guarded by mu
 }
 
 func (f *fakeSentinel) setMaster(master, epoch int) {
@@ -131,7 +131,7 @@ func TestSentinel_DemotedMaster(t *testing.T) {
 		t.Run(answer[:8], func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
 				r.connect()
-				synctest.Wait() // the Sentinels have been asked, and will be after a second
+				synctest.Wait() // the Sentinels have been queried, and will be again after a second
 				r.nodes[0].FailWith("SET", answer)
 				for _, f := range fakes {
 					f.setMaster(1, 1)
@@ -151,10 +151,10 @@ func TestSentinel_Disagreement(t *testing.T) {
 		secret          bool
 		dead, want      int
 	}{
-		"one was cut off":              {[3]int{0, 1, 1}, [3]int{1, 2, 2}, false, -1, 1},
-		"one was cut off, one is down": {[3]int{0, 1, 1}, [3]int{1, 2, 2}, false, 2, 1},
-		"a failover back":              {[3]int{0, 0, 1}, [3]int{3, 3, 2}, false, 1, 0},
-		"epochs are not told":          {[3]int{0, 1, 1}, [3]int{}, true, -1, 1},
+		"one stale":           {[3]int{0, 1, 1}, [3]int{1, 2, 2}, false, -1, 1},
+		"one stale, one down": {[3]int{0, 1, 1}, [3]int{1, 2, 2}, false, 2, 1},
+		"a failover back":     {[3]int{0, 0, 1}, [3]int{3, 3, 2}, false, 1, 0},
+		"no epochs":           {[3]int{0, 1, 1}, [3]int{}, true, -1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {

@@ -20,7 +20,7 @@ import (
 // It takes the flags of TestSimulation.
 //
 // All processes of a bubble read one clock. Theirs is made wrong relative to each node's, and the
-// test checks that no process tells a queue its time.
+// test checks that no process sends its time to a queue.
 func TestSimulation_Progress(t *testing.T) {
 	t.Parallel()
 	forEachSeed(t, func(t *testing.T, seed uint64) {

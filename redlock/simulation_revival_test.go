@@ -33,7 +33,7 @@ func TestSimulation_Revival(t *testing.T) {
 					t.Fatalf("seed %d: the lock was confirmed after another process had held it", seed)
 				}
 			}
-			advance(15 * time.Second) // for the keys of a given token to expire too
+			advance(15 * time.Second) // for the keys of a caller-chosen token to expire too
 			if err := lock.Err(); !errors.Is(err, redlock.ErrNotHeld) {
 				t.Errorf("seed %d: Err = %v, want ErrNotHeld", seed, err)
 			}

@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -57,11 +58,11 @@ func TestWithToken_ImmediateReuse(t *testing.T) {
 	t.Parallel()
 	loading := func(node *fakeredis.Node) { node.FailWith("del", "LOADING Redis is loading the dataset in memory") }
 	for name, fault := range map[string][2]func(*fakeredis.Node){ // before the acquire, and before the release
-		"nothing":                       {func(*fakeredis.Node) {}, func(*fakeredis.Node) {}},
-		"an acquire without an answer":  {(*fakeredis.Node).Pause, func(*fakeredis.Node) {}},
-		"a release without an answer":   {func(*fakeredis.Node) {}, (*fakeredis.Node).Pause},
-		"a release that was not sent":   {func(*fakeredis.Node) {}, (*fakeredis.Node).Kill},
-		"a release that was not obeyed": {func(*fakeredis.Node) {}, loading},
+		"nothing":            {func(*fakeredis.Node) {}, func(*fakeredis.Node) {}},
+		"acquire unanswered": {(*fakeredis.Node).Pause, func(*fakeredis.Node) {}},
+		"release unanswered": {func(*fakeredis.Node) {}, (*fakeredis.Node).Pause},
+		"release not sent":   {func(*fakeredis.Node) {}, (*fakeredis.Node).Kill},
+		"release refused":    {func(*fakeredis.Node) {}, loading},
 	} {
 		for _, away := range []time.Duration{0, 5 * time.Second} { // its connection lives, or not
 			t.Run(fmt.Sprintf("%s, for %v", name, away), func(t *testing.T) {
@@ -181,7 +182,11 @@ func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
 		conn := c.Conn()
 		conn.Ping(t.Context())
 		time.AfterFunc(1500*time.Millisecond, func() { conn.Close() })
-		go func() { t.Log(l.Unlock(t.Context())) }()
+		go func() {
+			if err := l.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("Unlock = %v, want ErrNoQuorum", err)
+			}
+		}()
 		sleep(1100 * time.Millisecond)
 		requireNextUserSafe(r, time.Second)
 	})
@@ -201,8 +206,9 @@ func TestWithToken_ReleaseWaitsForLogin(t *testing.T) {
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
 		sleep(4 * time.Second)
 		slow.Store(true)
-		go func() { t.Log(l.Unlock(t.Context())) }()
+		go func() { _ = l.Unlock(t.Context()) }() // it may find the key expired, or time out
 		sleep(1100 * time.Millisecond)
+		require.Equal(t, "the release needed a login", !slow.Load(), true)
 		requireNextUserSafe(r, time.Second)
 	})
 }
@@ -225,7 +231,11 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 			go x.Unlock(t.Context())
 		}
 		synctest.Wait()
-		go func() { t.Log(l.Unlock(t.Context())) }()
+		go func() {
+			if err := l.Unlock(t.Context()); !errors.Is(err, redlock.ErrNoQuorum) {
+				t.Errorf("Unlock = %v, want ErrNoQuorum", err)
+			}
+		}()
 		synctest.Wait()
 		r.setRoundTrip(0)
 		sleep(150 * time.Millisecond)
@@ -237,7 +247,9 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 func TestWithToken_LongStall(t *testing.T) {
 	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		stalls := 0
 		stall := func(context.Context, *redlock.Lock) error {
+			stalls++
 			r.nodes[0].Pause()
 			time.AfterFunc(3*time.Second, r.nodes[0].Resume)
 			return nil
@@ -245,6 +257,7 @@ func TestWithToken_LongStall(t *testing.T) {
 		r.connect()
 		require.NoError(t, stall(t.Context(), nil))
 		require.NoError(t, r.Do(t.Context(), "a", stall, jobToken, redlock.WithWait(30*time.Second)))
+		require.Equal(t, "stalls", stalls, 2)
 	})
 }
 
@@ -353,7 +366,7 @@ func TestWithToken_RefusedAttempt(t *testing.T) {
 		r.nodes[0].Blackhole(true)
 		go other.TryLock(t.Context(), "a", jobToken)
 		advance(10 * time.Millisecond)
-		require.NoError(t, l.Extend(t.Context(), time.Hour))
+		r.mustExtend(l, time.Hour)
 		advance(20 * time.Second)
 		r.clearFaults(0)
 		r.requireExclusion(l, r.newManager(redlock.Config{}))
@@ -402,7 +415,7 @@ func TestWithToken_DelayedTakeover(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", jobToken)
 		commands := n.Commands()
 		takeover := commands[len(commands)-1]
-		require.NoError(t, lock.Extend(t.Context(), time.Hour))
+		r.mustExtend(lock, time.Hour)
 		n.Do(append([]string{"EVAL", scripts.Acquire}, takeover.Args[1:]...)...)
 		if left := n.PTTL("a"); takeover.Args[5] != "1" || left < lock.Remaining() {
 			t.Errorf("after %q, the key lasts %v and the lock %v", takeover.Args[1:], left, lock.Remaining())

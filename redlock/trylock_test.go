@@ -25,7 +25,7 @@ func TestTryLock_Lifecycle(t *testing.T) {
 		_, err := other.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		requirelock.Locked(t, other, "a", true)
-		require.NoError(t, lock.Extend(t.Context(), time.Minute))
+		r.mustExtend(lock, time.Minute)
 		requirelock.Held(t, lock)
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)
@@ -60,6 +60,7 @@ func TestTryLock_LateGrants(t *testing.T) {
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Between(t, "elapsed time", time.Since(start), 0, 200*time.Millisecond)
 		advance(time.Second)
+		r.requireExecuted("a", 3)
 		r.requireKeys("a", 0)
 	})
 }
@@ -86,6 +87,7 @@ func TestTryLock_NoSetWithGet(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
 		r.nodes[0].OnCommand(when("SET", fakeredis.Action{Reply: "-ERR syntax error\r\n"}))
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		r.requireKeys("a", 0)
 	})
 }
 

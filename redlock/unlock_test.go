@@ -21,7 +21,7 @@ func TestUnlock_Result(t *testing.T) {
 	bubble(t, 5, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "one gone")
 		r.nodes[0].FlushAll()
-		r.mustUnlock(lock) // nothing to delete on one node is not "not held"
+		r.mustUnlock(lock) // a minority without the key is no error
 		each(r.nodes, (*fakeredis.Node).Pause)
 		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrReleased, redlock.ErrNotHeld)
 		each(r.nodes, (*fakeredis.Node).Resume)
@@ -43,9 +43,9 @@ func TestUnlock_Result(t *testing.T) {
 func TestUnlock_RetryAfterNoQuorum(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 3, redlock.Config{TTL: time.Minute}, map[string]func(*fakeredis.Node){
-		"the nodes are silent":     (*fakeredis.Node).Pause,
-		"their answers were lost":  func(node *fakeredis.Node) { node.DropReplies(true) },
-		"they cannot be connected": (*fakeredis.Node).Kill,
+		"paused":       (*fakeredis.Node).Pause,
+		"replies lost": func(node *fakeredis.Node) { node.DropReplies(true) },
+		"killed":       (*fakeredis.Node).Kill,
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		lock := r.mustLock(r.Manager, "a")
 		each(r.nodes[:2], fault)
@@ -163,10 +163,14 @@ func TestUnlock_Crowd(t *testing.T) {
 		start := time.Now()
 		ctx := withTimeout(t, 200*time.Millisecond)
 		var callers sync.WaitGroup
-		for _, lock := range locks {
-			callers.Go(func() { _ = lock.Unlock(ctx) })
+		errs := make([]error, len(locks))
+		for i, lock := range locks {
+			callers.Go(func() { errs[i] = lock.Unlock(ctx) })
 		}
 		callers.Wait()
 		require.Between(t, "elapsed time", time.Since(start), 0, 450*time.Millisecond)
+		for _, err := range errs {
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		}
 	})
 }

@@ -28,7 +28,7 @@ func settleWaiters() { advance(50 * rtt) }
 func TestWait_Notified(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 5, rarePolling, map[string]func(*fakeredis.Node){
-		"all nodes answer": func(*fakeredis.Node) {}, "a dead minority": (*fakeredis.Node).Kill,
+		"healthy": func(*fakeredis.Node) {}, "a dead minority": (*fakeredis.Node).Kill,
 		"a silent minority": (*fakeredis.Node).Pause,
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		r.setRoundTrip(rtt)
@@ -38,7 +38,7 @@ func TestWait_Notified(t *testing.T) {
 		advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
-		<-won
+		require.Receive(t, "the waiter's lock", won)
 		require.Between(t, "elapsed time", time.Since(begun), 0, 2*rtt)
 	})
 }
@@ -48,8 +48,8 @@ func TestWait_NoNotifications(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"every message is lost": func(node *fakeredis.Node) { node.SetMute(true) },
-		"no right to subscribe": func(node *fakeredis.Node) { node.Deny("subscribe") },
-		"no right to publish":   func(node *fakeredis.Node) { node.Deny("publish") },
+		"SUBSCRIBE denied":      func(node *fakeredis.Node) { node.Deny("subscribe") },
+		"PUBLISH denied":        func(node *fakeredis.Node) { node.Deny("publish") },
 	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
 		each(r.nodes, fault)
 		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
@@ -57,7 +57,7 @@ func TestWait_NoNotifications(t *testing.T) {
 		advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
-		<-won
+		require.Receive(t, "the waiter's lock", won)
 		require.Between(t, "elapsed time", time.Since(begun), 0, 1300*time.Millisecond) // as README.md says
 	})
 }
@@ -286,7 +286,7 @@ func TestWait_NoMissedRelease(t *testing.T) {
 			opened := r.lockAsync(r.Manager, "before") // its subscription connection stays for the next
 			settleWaiters()
 			_ = before.Unlock(t.Context())
-			<-opened
+			require.Receive(t, "the waiter's lock", opened)
 			held := r.mustLock(other, "a", redlock.WithTTL(time.Hour))
 			r.setRoundTrip(rtt)
 			reached := make(chan struct{})
@@ -303,8 +303,8 @@ func TestWait_NoMissedRelease(t *testing.T) {
 			}
 			begun := time.Now()
 			require.NoError(t, held.Unlock(t.Context()))
-			<-won
-			// The first question, the subscription, and the question that wins.
+			require.Receive(t, "the waiter's lock", won)
+			// The first attempt, the subscription, and the attempt that wins.
 			require.Between(t, fmt.Sprint("handoff time after a release at message ", k), time.Since(begun), 0, 3*rtt)
 		})
 	}
@@ -359,7 +359,7 @@ func TestWait_CanceledBehind(t *testing.T) {
 				t.Errorf("Unlock = %v, want nil", err)
 			}
 		}()
-		advance(10 * time.Millisecond) // one of two nodes has told of the release
+		advance(10 * time.Millisecond) // one of two nodes has published the release
 		cancel()
 		<-behind
 		r.mustUnlock(<-won)
@@ -398,7 +398,8 @@ func TestWait_LocalHolderExpires(t *testing.T) {
 			}
 			callers.Wait()
 			// The limit includes the yields to the other process.
-			require.Between(t, fmt.Sprintf("elapsed time if caller %d does not unlock", last), time.Since(start), 0, 2700*time.Millisecond)
+			what := fmt.Sprintf("elapsed time if caller %d does not unlock", last)
+			require.Between(t, what, time.Since(start), 0, 2700*time.Millisecond)
 		})
 	}
 }
@@ -409,7 +410,7 @@ func TestWait_NoLocalSuccessor(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithAttempts(1)) }()
-		sleep(rtt / 4) // its question is under way
+		sleep(rtt / 4) // its attempt is in flight
 		giveUp()
 		sleep(rtt / 2)
 		start := time.Now()
@@ -429,10 +430,15 @@ func burst(r *rig, n int, hold time.Duration, opts ...redlock.LockOption) []erro
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() {
+			ran := false
 			errs[i] = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
+				ran = true
 				sleep(hold)
 				return nil
 			}, opts...)
+			if errs[i] == nil && !ran {
+				r.t.Error("Do = nil without calling its function")
+			}
 		})
 	}
 	callers.Wait()
@@ -520,7 +526,7 @@ func TestWait_LateOutage(t *testing.T) {
 	}
 }
 
-// Lock asks the nodes even if the manager believes that it holds the resource.
+// Lock sends its request even if the manager believes that it holds the resource.
 func TestWait_StaleLocalHolder(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
@@ -536,7 +542,7 @@ func TestWait_StaleLocalHolder(t *testing.T) {
 		waiting := r.lockAsync(r.Manager, "a", long, redlock.WithWait(2*time.Second))
 		settleWaiters()
 		remove(r)
-		<-waiting
+		require.Receive(t, "the waiter's lock", waiting)
 	})
 }
 
@@ -589,6 +595,7 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, (*fakeredis.Node).Kill)
 		time.AfterFunc(8*time.Second, func() { each(r.nodes, (*fakeredis.Node).Start) })
+		start := time.Now()
 		var queued sync.WaitGroup
 		queued.Go(func() {
 			sleep(time.Millisecond)
@@ -601,6 +608,7 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 			return ctx.Err()
 		}, redlock.WithWait(11*time.Second)))
 		queued.Wait()
+		requireAtLeast(t, "duration of the outage and the function", time.Since(start), 28*time.Second)
 	})
 }
 
@@ -624,7 +632,7 @@ func TestWait_LimitReached(t *testing.T) {
 				start := time.Now()
 				_, err := r.Lock(t.Context(), "a", redlock.WithWait(wait))
 				if !errors.Is(err, row.want) || errors.Is(err, context.DeadlineExceeded) || time.Since(start) != wait {
-					t.Errorf("got %v after %v, want %v after %v", err, time.Since(start), row.want, wait)
+					t.Errorf("Lock = %v after %v, want %v after %v", err, time.Since(start), row.want, wait)
 				}
 			})
 			advance(time.Millisecond)
