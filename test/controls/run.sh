@@ -1,11 +1,11 @@
 #!/bin/bash
-# Each patch here takes one rule of safety out of the library. This applies them
-# one by one to a scratch copy, and runs the test that the patch names: it must
-# fail. A test that stays green without its rule proves nothing.
+# Each patch here removes a safety rule from the library or breaks a public
+# operation. This applies them one by one to a scratch copy, and runs the test that
+# the patch names: it must fail. A test that stays green proves nothing.
 #
 # The header of a patch, the lines before the first ---:
-#   Rule: <number>
-#   <one sentence that says what is taken out>
+#   Rule: <number>, or Operation: <name>
+#   <one sentence that says what is broken>
 #   Test: <package> <regular expression for go test -run>
 #   Says: <extended regular expression>
 # A package of ./test/integration needs servers. Tests that are separated by | must
@@ -40,6 +40,9 @@ cd "$copy"
 
 # header prints one field of a patch.
 header() { sed -n "/^--- /q; s/^$2: //p" "$1"; }
+
+# subject prints what a patch breaks: a rule or an operation.
+subject() { sed -n '/^--- /q; s/^Rule: /rule /p; s/^Operation: //p' "$1"; }
 
 # without prints those of the tests named by $1, separated by |, of which no line of
 # the log says the result $2.
@@ -91,7 +94,7 @@ require_green() {
 verdict() {
 	local green
 	if run_tests "$1" "$2"; then
-		echo "STAYS GREEN without the rule: $2"
+		echo "STAYS GREEN with the patch: $2"
 	elif grep -Eq '\[(build|setup) failed\]' "$log"; then
 		echo "DOES NOT COMPILE: $(grep -E '\.go:[0-9]+' "$log" | head -n 1)"
 	elif grep -q '^panic: test timed out' "$log"; then
@@ -99,7 +102,7 @@ verdict() {
 	elif ! grep -q '^--- FAIL: ' "$log"; then
 		echo "ENDS without a failed test: $(grep -m 1 -E '^(panic|fatal error|FAIL)' "$log")"
 	elif green=$(without "$2" FAIL) && [ -n "$green" ]; then
-		echo "STAYS GREEN without the rule:" $green
+		echo "STAYS GREEN with the patch:" $green
 	elif [ -n "$3" ] && ! grep -Eq -e "$3" "$log"; then
 		echo "FAILS FOR ANOTHER REASON: no line matches $3"
 	else
@@ -108,8 +111,9 @@ verdict() {
 }
 
 for patch in "${patches[@]}"; do
-	[ -n "$(header "$patch" Rule)" ] && [[ "$(header "$patch" Test)" =~ ^[^\ ]+\ [^\ ]+$ ]] && continue
-	echo "$(basename "$patch"): its header must have a line 'Rule: <number>' and one 'Test: <package> <regular expression>'."
+	[ -n "$(subject "$patch")" ] && [[ "$(header "$patch" Test)" =~ ^[^\ ]+\ [^\ ]+$ ]] && continue
+	echo "$(basename "$patch"): its header must have a line 'Rule: <number>' or 'Operation: <name>'," \
+		"and one 'Test: <package> <regular expression>'."
 	exit 1
 done
 for package in $(for patch in "${patches[@]}"; do header "$patch" Test; done | cut -d ' ' -f 1 | sort -u); do
@@ -126,7 +130,7 @@ for patch in "${patches[@]}"; do
 		outcome="NO LONGER APPLIES: $(head -n 1 "$log")"
 	fi
 	[ "$outcome" = red ] || failed=$((failed + 1))
-	printf 'rule %-3s %-40s %s\n' "$(header "$patch" Rule)" "$(basename "$patch" .patch)" "$outcome"
+	printf '%-14s %-40s %s\n' "$(subject "$patch")" "$(basename "$patch" .patch)" "$outcome"
 done
 echo "${#patches[@]} controls, $failed of them not red"
 [ "$failed" = 0 ]
