@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"net"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -27,6 +28,7 @@ import (
 // Tests run in parallel, except those that count goroutines or memory, or run the garbage collector.
 func TestMain(m *testing.M) {
 	logging.Disable()
+	debug.SetGCPercent(400) // the bubbles produce much garbage and keep little, so this saves a fifth of the time
 	m.Run()
 }
 
