@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -30,18 +31,15 @@ func guardACL(t *testing.T, kind servers.Kind) string {
 
 // withGuardACL runs a test on n new servers of each kind, as the documented user.
 func withGuardACL(t *testing.T, n int, test func(t *testing.T, q *quorum)) {
-	t.Parallel()
-	for _, kind := range servers.All() {
-		t.Run(kind.Name, func(t *testing.T) {
-			t.Parallel()
-			q := newQuorum(t, servers.StartN(t, kind, n, servers.Options{Users: []string{guardACL(t, kind)}}))
-			for i := range q.nodes {
-				q.nodes[i].Username = "locker"
-				q.nodes[i].Password = "secret"
-			}
-			test(t, q)
-		})
-	}
+	t.Helper()
+	onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
+		q := newQuorum(t, servers.StartN(t, kind, n, servers.Options{Users: []string{guardACL(t, kind)}}))
+		for i := range q.nodes {
+			q.nodes[i].Username = "locker"
+			q.nodes[i].Password = "secret"
+		}
+		test(t, q)
+	})
 }
 
 // guarded configures a service whose TTL equals its restart guard.
@@ -56,67 +54,107 @@ func tryJob(t *testing.T, m *redlock.Manager) error {
 
 // While the guard is being raised, no operation makes a key outlast the old guard.
 func TestGuard_Raise(t *testing.T) {
+	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
-		must(t, q.open(t, guarded("a", time.Minute)).Admit(t.Context()))
+		require.NoError(t, q.open(t, guarded("a", time.Minute)).Admit(t.Context()))
 		raised := q.manager(t, guarded("a", time.Hour))
 		lock, err := raised.TryLock(t.Context(), "short", redlock.WithTTL(time.Minute), redlock.WithFence())
-		must(t, err)
-		wantErr(t, tryJob(t, raised), redlock.ErrNoQuorum)
-		wantErr(t, lock.Extend(t.Context(), time.Hour), redlock.ErrNoQuorum)
-		wantErr(t, lock.ExtendBy(t.Context(), time.Minute), redlock.ErrNoQuorum)
+		require.NoError(t, err)
+		require.ErrorIs(t, tryJob(t, raised), redlock.ErrNoQuorum)
+		require.ErrorIs(t, lock.Extend(t.Context(), time.Hour), redlock.ErrNoQuorum)
+		require.ErrorIs(t, lock.ExtendBy(t.Context(), time.Minute), redlock.ErrNoQuorum)
 		if ttl := q.servers[0].Client.PTTL(t.Context(), "lock:a:short").Val(); ttl <= 0 || ttl > time.Minute {
 			t.Errorf("PTTL = %v, want at most the old guard", ttl)
 		}
-		must(t, raised.Admit(t.Context()))
-		must(t, lock.Extend(t.Context(), time.Hour))
+		require.NoError(t, raised.Admit(t.Context()))
+		require.NoError(t, lock.Extend(t.Context(), time.Hour))
+		require.Between(t, "PTTL", q.pttl(t, "lock:a:short", 0), longTTL, time.Hour)
 	})
 }
 
 // A service with a short guard does not end the quarantine for one with a long guard.
 func TestGuard_TwoServices(t *testing.T) {
+	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
 		long := q.open(t, guarded("long", time.Hour))
-		must(t, long.Admit(t.Context()))
-		must(t, tryJob(t, long))
+		require.NoError(t, long.Admit(t.Context()))
+		require.NoError(t, tryJob(t, long))
 		q.servers[0].Restart(t)
 		short := q.open(t, guarded("short", time.Second))
-		eventually(t, func() error { return tryJob(t, short) })
+		require.Eventually(t, func() error { return tryJob(t, short) })
 		_, err := q.open(t, guarded("long", time.Hour)).TryLock(t.Context(), "job", redlock.WithTTL(time.Second))
-		wantErr(t, err, redlock.ErrNoQuorum)
-		must(t, long.Admit(t.Context())) // so that Close reaches the node
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.NoError(t, long.Admit(t.Context())) // so that Close reaches the node
 	})
 }
 
 // Admit does not admit a node that restarts while Admit waits for another node.
 func TestGuard_RestartDuringAdmit(t *testing.T) {
+	t.Parallel()
 	withGuardACL(t, 3, func(t *testing.T, q *quorum) {
 		cfg := guarded("a", time.Hour)
 		m := q.open(t, cfg)
 		cfg.Nodes = q.nodes[:1]
 		q.cut(2)
 		admitted := async(func() error { return m.Admit(t.Context()) })
-		mustClose(t, q.manager(t, cfg)) // the first node has been admitted
+		closeManager(t, q.manager(t, cfg)) // the first node has been admitted
 		q.servers[0].Restart(t)
-		_ = await(t, admitted) // it may report the node that is down
-		wantErr(t, tryJob(t, q.open(t, cfg)), redlock.ErrNoQuorum)
+		_ = require.Receive(t, "Admit", admitted) // it may report the node that is down
+		require.ErrorIs(t, tryJob(t, q.open(t, cfg)), redlock.ErrNoQuorum)
 	})
 }
 
 // Short-lived processes share one quarantine, which ends after the guard and no earlier.
 func TestGuard_ShortLivedProcesses(t *testing.T) {
+	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
 		cfg := guarded("a", time.Second)
 		first := q.open(t, cfg)
-		must(t, first.Admit(t.Context()))
-		mustClose(t, first)
+		require.NoError(t, first.Admit(t.Context()))
+		closeManager(t, first)
 		q.servers[0].Restart(t)
 		restarted := time.Now()
-		eventually(t, func() error {
+		require.Eventually(t, func() error {
 			m := q.open(t, cfg)
 			return errors.Join(tryJob(t, m), m.Close(t.Context()))
 		})
 		if elapsed := time.Since(restarted); elapsed < cfg.RestartGuard {
 			t.Errorf("the quarantine ended after %v, want at least %v", elapsed, cfg.RestartGuard)
 		}
+	})
+}
+
+// A master is not quarantined when its first replica connects, which changes its replication ID.
+func TestGuard_FirstReplica(t *testing.T) {
+	t.Parallel()
+	q := own(t, 1, servers.Options{Config: []string{"repl-diskless-sync-delay 0"}})
+	m := q.open(t, redlock.Config{RestartGuard: time.Hour})
+	require.NoError(t, m.Admit(t.Context()))
+	startReplica(t, q.servers[0])
+	q.lock(t, m)
+}
+
+// A server that restarts without its data is quarantined until the locks that it has forgotten have
+// expired, and then votes again.
+func TestGuard_RestartWithoutData(t *testing.T) {
+	t.Parallel()
+	cfg := redlock.Config{TTL: 3 * time.Second, RestartGuard: 3 * time.Second}
+	onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
+		q := newQuorum(t, servers.StartN(t, kind, 3, servers.Options{}))
+		require.NoError(t, q.open(t, cfg).Admit(t.Context()))
+		m, other := q.manager(t, cfg), q.manager(t, cfg)
+		lock := acquireRetrying(t, m, "a")
+		require.NoError(t, m.Ping(t.Context())) // follows the acquire on each connection
+		q.drop(t, "a", 2)                       // as if only two nodes had granted it
+		q.servers[0].Restart(t)
+		for lock.Valid() {
+			if _, err := other.TryLock(t.Context(), "a"); err == nil && lock.Valid() {
+				t.Fatal("TryLock succeeded while the first lock was valid")
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		q.servers[1].Kill(t) // so that a quorum needs the restarted node
+		require.Eventually(t, func() error { return cycle(t.Context(), other, newResource(t)) })
+		q.servers[1].Restart(t)
 	})
 }

@@ -1,63 +1,55 @@
-// Package integration shows on real servers what the library promises.
-//
-// A test says which rows it shows, gets servers, and tells a story:
-//
-//	func TestALockIsRefusedToOthers(t *testing.T) {
-//		shows(t, "L1", "E1")
-//		q := shared(t, 3)
-//		lock := q.lock(t, q.manager(t, redlock.Config{}))
-//		_, err := q.manager(t, redlock.Config{}).TryLock(t.Context(), lock.Resource())
-//		wantErr(t, err, redlock.ErrTaken)
-//	}
-//
-// The servers behind shared are those of the whole run. A test that stops or
-// configures servers asks for its own.
+// Package integration tests the library on real servers. README.md describes the two tiers,
+// and how to write a test.
 package integration
 
 import (
+	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"log"
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
 	"go.uber.org/goleak"
 
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 func TestMain(m *testing.M) {
-	if nodes := os.Getenv(processEnv); nodes != "" {
-		if err := beProcess(nodes); err != nil {
+	if spec := os.Getenv(processEnv); spec != "" {
+		if err := runProcess(spec); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
-		os.Exit(0)
-	}
-	if spec := os.Getenv(workerEnv); spec != "" {
-		if err := runWorker(spec); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		os.Exit(0)
+		return
 	}
 	os.Exit(run(m))
 }
 
+// defaultParallel replaces the default of -parallel, which is the number of processors. Most of
+// these tests wait for a server or a timer.
+const defaultParallel = "16"
+
 func run(m *testing.M) int {
-	slog.SetDefault(slog.New(slog.NewTextHandler(&unasked, nil)))
-	log.SetOutput(&unasked)
-	code := m.Run()
-	for _, kind := range servers.All() {
-		if reason := kind.Missing(); reason != "" {
-			fmt.Println(reason)
-		}
+	if err := flag.Set("test.parallel", defaultParallel); err != nil { // m.Run parses the command line
+		panic(err)
 	}
-	problems := errors.Join(closePools(), servers.Close(), goleak.Find(), rowsWithoutTest())
-	if text := unasked.String(); strings.Contains(text, "redlock") {
+	var globalLog syncLog
+	slog.SetDefault(slog.New(slog.NewTextHandler(&globalLog, nil)))
+	log.SetOutput(&globalLog)
+	redis.SetLogger(discardLog{})
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: zone.dial}
+
+	code := m.Run()
+
+	problems := errors.Join(closePools(), servers.Close(), goleak.Find(goRedisLeaks...))
+	if text := globalLog.String(); strings.Contains(text, "redlock") {
 		problems = errors.Join(problems, fmt.Errorf("a manager without a logger has logged: %s", text))
 	}
 	if problems != nil {
@@ -67,24 +59,35 @@ func run(m *testing.M) int {
 	return code
 }
 
-// unasked is what is written to the loggers of the process, which no manager
-// was given.
-var unasked notes
+// goRedisLeaks are the goroutines that outlive a closed go-redis client.
+var goRedisLeaks = []goleak.Option{
+	// Closing a client from NewFailoverClusterClient does not end its subscription to Sentinel.
+	goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9.(*sentinelFailover).listen"),
+	goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9.(*channel).initHealthCheck.func1"),
+	goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9.(*channel).initMsgChan.func1"),
+	// go-redis notices only once a second that the pool whose server it redials is closed.
+	goleak.IgnoreAnyFunction("github.com/redis/go-redis/v9/internal/pool.(*ConnPool).tryDial"),
+}
 
-// notes is a log that can be read while it is written.
-type notes struct {
+// discardLog discards the log of go-redis.
+type discardLog struct{}
+
+func (discardLog) Printf(context.Context, string, ...any) {}
+
+// A syncLog is a log that can be read while it is written.
+type syncLog struct {
 	mu   sync.Mutex
 	text strings.Builder // guarded by mu
 }
 
-func (n *notes) Write(p []byte) (int, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.text.Write(p)
+func (l *syncLog) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
 }
 
-func (n *notes) String() string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.text.String()
+func (l *syncLog) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
 }

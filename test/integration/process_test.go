@@ -2,10 +2,12 @@ package integration
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,234 +15,192 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/internal/proxy"
-	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// processEnv, where set, makes this program another process that takes locks on
-// these nodes. It can be stopped, killed or run out of files, and nothing else
-// with it.
-const processEnv = "REDLOCK_TEST_NODES"
+// processEnv holds a processSpec as JSON. If it is set, the test binary runs no tests, but
+// executes commands on one resource, so that a test can pause or kill the holder of a lock.
+const processEnv = "REDLOCK_TEST_PROCESS"
 
-// answer is what such a process says of each order, on a line of its own.
-type answer struct {
-	Error string // of the call; empty: none
-	Token string // of the lock that it has just taken
-	Valid bool   // whether it takes its lock for valid
+type processSpec struct {
+	Addrs       []string
+	Resource    string
+	NodeTimeout time.Duration // zero for the default
+	TTL         time.Duration // zero for the default
 }
 
-// beProcess follows the orders on its standard input. What it holds at the end
-// is left as it is.
-func beProcess(nodes string) error {
-	parsed, err := redlock.ParseNodes(nodes)
+// A processResult is what the process prints after each command.
+type processResult struct {
+	Error string
+	Token string // of its latest lock
+	Valid bool   // whether that lock was valid before the command
+}
+
+func (r processResult) err() error {
+	if r.Error == "" {
+		return nil
+	}
+	return errors.New(r.Error)
+}
+
+// runProcess executes the commands on standard input. It releases nothing when they end.
+func runProcess(text string) error {
+	var spec processSpec
+	if err := json.Unmarshal([]byte(text), &spec); err != nil {
+		return err
+	}
+	nodes, err := redlock.ParseNodes(spec.Addrs)
 	if err != nil {
 		return err
 	}
-	m, err := redlock.New(redlock.Config{Nodes: parsed, NodeTimeout: patience})
+	m, err := redlock.New(redlock.Config{Nodes: nodes, NodeTimeout: spec.NodeTimeout, TTL: spec.TTL})
 	if err != nil {
 		return err
 	}
-	ctx := context.Background()
-	var lock *redlock.Lock
-	for orders := bufio.NewScanner(os.Stdin); orders.Scan(); {
-		var a answer
-		switch order, argument, _ := strings.Cut(orders.Text(), " "); order {
-		case "connect":
-			err = m.Ping(ctx)
-		case "take":
-			ttl, resource, _ := strings.Cut(argument, " ")
-			d, _ := time.ParseDuration(ttl)
-			if lock, err = m.TryLock(ctx, resource, redlock.WithTTL(d)); err == nil {
-				a.Token = lock.Token()
-			}
-		case "extend":
-			a.Valid = lock.Valid() // before the call: a process that was stopped must know by itself
-			err = lock.Extend(ctx, 0)
-		case "unlock":
-			err = lock.Unlock(ctx)
-		case "files":
-			var limit syscall.Rlimit
-			if err = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err == nil {
-				_, err = fmt.Sscan(argument, &limit.Cur)
-			}
-			err = errors.Join(err, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
+	c := child{manager: m, resource: spec.Resource}
+	for commands := bufio.NewScanner(os.Stdin); commands.Scan(); {
+		result := processResult{Valid: c.lock != nil && c.lock.Valid()}
+		if err := c.execute(commands.Text()); err != nil {
+			result.Error = err.Error()
 		}
-		if err != nil {
-			a.Error = err.Error()
+		if c.lock != nil {
+			result.Token = c.lock.Token()
 		}
-		if err := json.NewEncoder(os.Stdout).Encode(a); err != nil {
+		if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// process is one as the test has it.
+// A child is the state of the process.
+type child struct {
+	manager  *redlock.Manager
+	resource string
+	lock     *redlock.Lock
+}
+
+func (c *child) execute(line string) (err error) {
+	ctx := context.Background()
+	switch command, argument, _ := strings.Cut(line, " "); command {
+	case "trylock":
+		c.lock, err = c.manager.TryLock(ctx, c.resource)
+	case "extend":
+		err = c.lock.Extend(ctx, 0)
+	case "unlock":
+		err = c.lock.Unlock(ctx)
+	case "do":
+		err = c.do(ctx)
+	case "loop":
+		for {
+			_ = c.do(ctx) // the test checks for progress
+		}
+	case "maxfiles":
+		err = limitFiles(argument)
+	default:
+		err = fmt.Errorf("unknown command %q", line)
+	}
+	return err
+}
+
+func (c *child) do(ctx context.Context) error {
+	result := errors.New("the function of Do was not called")
+	err := c.manager.Do(ctx, c.resource, func(context.Context, *redlock.Lock) error {
+		result = nil
+		time.Sleep(20 * time.Millisecond)
+		return nil
+	})
+	return cmp.Or(err, result)
+}
+
+func limitFiles(number string) error {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return err
+	}
+	if _, err := fmt.Sscan(number, &limit.Cur); err != nil {
+		return err
+	}
+	return syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
+}
+
+// A process is the test's handle on a child.
 type process struct {
 	*exec.Cmd
-	write   func(order string) error
-	answers *json.Decoder
+	commands io.Writer
+	results  *json.Decoder
 }
 
-// start starts one with the nodes of q. It ends with the test.
-func (q *quorum) start(t *testing.T) *process {
+// startProcess starts a child for the nodes of q, and returns when it has used each of them.
+// It is killed with the test.
+func (q *quorum) startProcess(t *testing.T, spec processSpec) *process {
 	t.Helper()
-	return startProcess(t, processEnv+"="+fmt.Sprintf("%s %s %s", q.nodes[0], q.nodes[1], q.nodes[2]))
-}
-
-// startProcess runs the test binary with an additional environment variable until the test ends.
-func startProcess(t *testing.T, variable string) *process {
-	t.Helper()
+	for _, node := range q.proxies {
+		spec.Addrs = append(spec.Addrs, node.Addr)
+	}
+	text, err := json.Marshal(spec)
+	require.NoError(t, err)
 	program, err := os.Executable()
-	must(t, err)
+	require.NoError(t, err)
 	p := &process{Cmd: exec.Command(program)}
-	p.Env = append(os.Environ(), variable)
+	p.Env = append(os.Environ(), processEnv+"="+string(text))
 	p.Stderr = os.Stderr
-	in, err := p.StdinPipe()
-	must(t, err)
+	p.commands, err = p.StdinPipe()
+	require.NoError(t, err)
 	out, err := p.StdoutPipe()
-	must(t, err)
-	must(t, p.Start())
+	require.NoError(t, err)
+	p.results = json.NewDecoder(out)
+	require.NoError(t, p.Start())
 	t.Cleanup(func() {
 		_ = p.Process.Kill()
 		_ = p.Wait()
 	})
-	p.write = func(order string) error { _, err := fmt.Fprintln(in, order); return err }
-	p.answers = json.NewDecoder(out)
+	require.Eventually(t, func() error {
+		err := p.do(t, "do").err()
+		for i, node := range q.proxies {
+			if err == nil && node.Count("SET") == 0 {
+				err = fmt.Errorf("node %d has received no acquire", i)
+			}
+		}
+		return err
+	})
+	q.wantFree(t, spec.Resource)
 	return p
 }
 
-// tell gives an order and does not wait for what becomes of it.
-func (p *process) tell(t *testing.T, order string, arguments ...any) {
+// send sends a command and does not wait for its result.
+func (p *process) send(t *testing.T, command string) {
 	t.Helper()
-	must(t, p.write(strings.TrimSpace(order+" "+fmt.Sprintln(arguments...))))
+	_, err := fmt.Fprintln(p.commands, command)
+	require.NoError(t, err)
 }
 
-// hear returns what became of the first order of which that was not heard yet.
-func (p *process) hear(t *testing.T) (a answer) {
+// receive returns the next result.
+func (p *process) receive(t *testing.T) (result processResult) {
 	t.Helper()
-	must(t, p.answers.Decode(&a))
-	return a
+	require.NoError(t, callWithDeadline(t, func() error { return p.results.Decode(&result) }))
+	return result
 }
 
-// do tells and hears.
-func (p *process) do(t *testing.T, order string, arguments ...any) answer {
+// do sends a command and returns its result.
+func (p *process) do(t *testing.T, command string) processResult {
 	t.Helper()
-	p.tell(t, order, arguments...)
-	return p.hear(t)
+	p.send(t, command)
+	return p.receive(t)
 }
 
-// pause stops the process and returns when it has stopped.
+// pause sends SIGSTOP, and returns when the process has stopped.
 func (p *process) pause(t *testing.T) {
 	t.Helper()
-	must(t, p.Process.Signal(syscall.SIGSTOP))
+	require.NoError(t, p.Process.Signal(syscall.SIGSTOP))
 	var status syscall.WaitStatus
 	if _, err := syscall.Wait4(p.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil || !status.Stopped() {
-		t.Fatalf("it is not stopped: %v, %v", status, err)
+		t.Fatalf("Wait4 = %v, %v; want a stopped process", status, err)
 	}
 }
 
-func (p *process) goOn(t *testing.T) {
+func (p *process) resume(t *testing.T) {
 	t.Helper()
-	must(t, p.Process.Signal(syscall.SIGCONT))
-}
-
-// A client that is stopped, as by a debugger or by a machine that sleeps, knows
-// of its time only when it goes on.
-func TestAClientThatWasPausedPastTheTTLKnowsThatItsLockIsOver(t *testing.T) {
-	shows(t, "H10", "client paused past the TTL")
-	q := shared(t, 3)
-	p, m, resource := q.start(t), q.manager(t, redlock.Config{}), q.resource(t)
-	if a := p.do(t, "take", 2*time.Second, resource); a.Error != "" {
-		t.Fatal(a.Error)
-	}
-	p.pause(t)
-	next, err := m.Lock(t.Context(), resource)
-	must(t, err)
-	p.tell(t, "extend")
-	p.goOn(t)
-	if a := p.hear(t); a.Valid || !strings.Contains(a.Error, "expired") {
-		t.Errorf("after the pause it says %+v", a)
-	}
-	if a := p.do(t, "unlock"); !strings.Contains(a.Error, "expired") {
-		t.Errorf("unlocking: %+v", a)
-	}
-	wantHeld(t, next)
-	must(t, next.Unlock(t.Context()))
-}
-
-// The grants were in time and their reading was not: nothing but the client's
-// own clock tells.
-func TestAClientThatWasPausedWhileItTookALockHasNotTakenIt(t *testing.T) {
-	shows(t, "H1", "client paused past the TTL")
-	q := shared(t, 3)
-	p, m, resource := q.start(t), q.manager(t, redlock.Config{}), q.resource(t)
-	if a := p.do(t, "connect"); a.Error != "" {
-		t.Fatal(a.Error)
-	}
-	granted := q.hold(proxy.ToClient, "SET", 0, 1, 2)
-	p.tell(t, "take", short, resource)
-	await(t, granted)
-	p.pause(t)
-	q.mend(t)
-	next, err := m.Lock(t.Context(), resource)
-	must(t, err)
-	p.goOn(t)
-	if a := p.hear(t); !strings.Contains(a.Error, "no quorum") {
-		t.Errorf("after the pause it says %+v", a)
-	}
-	wantHeld(t, next)
-	must(t, next.Unlock(t.Context()))
-	q.wantFree(t, resource)
-}
-
-func TestALockOfAProcessThatWasKilledIsResumed(t *testing.T) {
-	shows(t, "H13", "Resume")
-	q := shared(t, 3)
-	p, m, resource := q.start(t), q.manager(t, redlock.Config{}), q.resource(t)
-	before := p.do(t, "take", time.Minute, resource)
-	q.wantEverywhere(t, resource, before.Token)
-	must(t, p.Process.Kill())
-	_, err := m.TryLock(t.Context(), resource)
-	wantErr(t, err, redlock.ErrTaken)
-	lock, err := m.Resume(t.Context(), resource, before.Token, redlock.WithTTL(time.Hour))
-	must(t, err)
-	must(t, lock.Extend(t.Context(), 0))
-	if lock.TTL() != time.Hour || lock.Remaining() < 50*time.Minute {
-		t.Errorf("its TTL is %v, and %v remain", lock.TTL(), lock.Remaining())
-	}
-	must(t, lock.Unlock(t.Context()))
-	q.wantFree(t, resource)
-}
-
-// A client without free file descriptors can open no connection. Those that it
-// has go on.
-func TestAClientWithoutFileDescriptorsSaysWhatIsMissingAndGoesOnWhenItCan(t *testing.T) {
-	shows(t, "fd exhaustion")
-	q := own(t, 3, servers.Options{})
-	p, resource := q.start(t), q.resource(t)
-	q.wantEverywhere(t, resource, p.do(t, "take", time.Minute, resource).Token)
-	p.do(t, "files", 3)
-	if a := p.do(t, "extend"); a.Error != "" {
-		t.Errorf("on its connections: %s", a.Error)
-	}
-	for _, proxy := range q.proxies {
-		proxy.Reset()
-	}
-	eventually(t, func() error {
-		if a := p.do(t, "extend"); !a.Valid || strings.Count(a.Error, "too many open files") < 2 {
-			return fmt.Errorf("without connections it says %+v", a)
-		}
-		return nil
-	})
-	p.do(t, "files", 256)
-	eventually(t, func() error {
-		if a := p.do(t, "extend"); a.Error != "" {
-			return errors.New(a.Error)
-		}
-		return nil
-	})
-	p.do(t, "unlock")
-	q.wantFree(t, resource)
+	require.NoError(t, p.Process.Signal(syscall.SIGCONT))
 }

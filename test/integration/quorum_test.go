@@ -1,27 +1,25 @@
 package integration
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-multierror"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// quorum is what a test works with: servers, a proxy before each, and the nodes
-// that the library is given.
+// A quorum is a set of servers with a proxy in front of each.
 type quorum struct {
 	servers []*servers.Server
 	proxies []*proxy.Proxy
@@ -33,108 +31,28 @@ func newQuorum(t testing.TB, running []*servers.Server) *quorum {
 	q := &quorum{servers: slices.Clone(running)}
 	for _, s := range running {
 		p := proxy.Start(t, s.Addr)
-		q.proxies, q.nodes = append(q.proxies, p), append(q.nodes, redlock.Addr("127.0.0.1", p.Port))
+		q.proxies = append(q.proxies, p)
+		q.nodes = append(q.nodes, redlock.Addr("127.0.0.1", p.Port))
 	}
 	return q
 }
 
-// home is the kind of server that most tests run on: the one that REDLOCK_TEST_KIND
-// names (redis-6.0, say), or the newest Redis that there is.
-var home = sync.OnceValue(func() servers.Kind {
-	for _, kind := range servers.All() {
-		if kind.Name == os.Getenv("REDLOCK_TEST_KIND") {
-			return kind
-		}
-	}
-	if servers.Redis80.Missing() != "" && servers.Redis70.Missing() == "" {
-		return servers.Redis70
-	}
-	return servers.Redis80
-})
-
-// pools are the servers that tests share: five of each kind.
-var pools = func() map[string]*servers.Pool {
-	m := map[string]*servers.Pool{}
-	for _, kind := range servers.All() {
-		m[kind.Name] = servers.NewPool(kind, 5)
-	}
-	return m
-}()
-
-func closePools() (err error) {
-	for _, pool := range pools {
-		err = errors.Join(err, pool.Close())
-	}
-	return err
-}
-
-// shared are n servers, five at most, that other tests use as well.
-func shared(t testing.TB, n int) *quorum {
-	t.Helper()
-	return sharedOf(t, home(), n)
-}
-
-func sharedOf(t testing.TB, kind servers.Kind, n int) *quorum {
-	t.Helper()
-	servers.Need(t, kind)
-	running, err := pools[kind.Name].Servers()
-	must(t, err)
-	return newQuorum(t, running[:n])
-}
-
-// own are n servers that no other test uses.
-func own(t testing.TB, n int, options servers.Options) *quorum {
-	t.Helper()
-	return newQuorum(t, servers.StartN(t, home(), n, options))
-}
-
-// onEachKind runs a test on three servers of each kind that the library
-// promises to work with.
-func onEachKind(t *testing.T, test func(t *testing.T, q *quorum)) {
-	t.Helper()
-	for _, kind := range servers.All() {
-		t.Run(kind.Name, func(t *testing.T) {
-			t.Parallel()
-			test(t, sharedOf(t, kind, 3))
-		})
-	}
-}
-
-// patience bounds every wait for something that happens soon. Node timeouts and
-// TTLs are longer, so that a call which waits for these is seen.
-const patience = 30 * time.Second
-
-// open makes a manager of the quorum's nodes that has connected to none of
-// them. When the test ends, what is broken is mended, and Close must leave
-// nothing unconfirmed.
+// open returns a patient manager that has not connected yet, by default for the nodes of q.
+// When the test ends, the network is restored, and Close must succeed.
 func (q *quorum) open(t testing.TB, cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
 	t.Helper()
 	if cfg.Nodes == nil {
 		cfg.Nodes = q.nodes
 	}
-	cfg.NodeTimeout = cmp.Or(cfg.NodeTimeout, 2*patience)
-	cfg.TTL = cmp.Or(cfg.TTL, 4*patience)
-	m, err := redlock.New(cfg, opts...)
-	must(t, err)
+	m := openConfig(t, patient(cfg), opts...)
 	t.Cleanup(func() {
-		q.mend(t)
-		mustClose(t, m)
+		q.restore(t)
+		closeManager(t, m)
 	})
 	return m
 }
 
-// mustClose closes m, which may take a while: some keys are confirmed late
-// where a user has no right to CLIENT KILL.
-func mustClose(t testing.TB, m *redlock.Manager) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	if err := m.Close(ctx); err != nil {
-		t.Errorf("closing the manager: %v", err)
-	}
-}
-
-// manager is open, and returns when every node votes.
+// manager is like open, but returns when every node votes.
 func (q *quorum) manager(t testing.TB, cfg redlock.Config) *redlock.Manager {
 	t.Helper()
 	var voting atomic.Int32
@@ -150,7 +68,7 @@ func (q *quorum) manager(t testing.TB, cfg redlock.Config) *redlock.Manager {
 	if nodes == nil {
 		nodes = q.nodes
 	}
-	eventually(t, func() error {
+	require.Eventually(t, func() error {
 		err := m.Ping(t.Context())
 		if n := int(voting.Load()); n < len(nodes) {
 			err = errors.Join(err, fmt.Errorf("%d of %d nodes vote", n, len(nodes)))
@@ -160,87 +78,46 @@ func (q *quorum) manager(t testing.TB, cfg redlock.Config) *redlock.Manager {
 	return m
 }
 
-// resources makes names unique over repeated runs of a test in one process.
-var resources atomic.Int64
-
-// resource is a name that no other test uses.
-func (q *quorum) resource(t testing.TB) string {
-	return fmt.Sprintf("%s#%d", t.Name(), resources.Add(1))
-}
-
-// lock takes a resource of its own, and returns when every node keeps it.
+// lock acquires a new resource, and returns when every server has its key.
 func (q *quorum) lock(t testing.TB, m *redlock.Manager, opts ...redlock.LockOption) *redlock.Lock {
 	t.Helper()
-	lock, err := m.TryLock(t.Context(), q.resource(t), opts...)
-	must(t, err)
+	lock := acquire(t, m, newResource(t), opts...)
 	q.wantEverywhere(t, lock.Resource(), lock.Token())
 	return lock
 }
 
-// put writes value at key on the nodes, as another client would. What is left
-// of it goes with the test.
+// put writes value at key on the nodes, as another client would. The key is deleted with the test.
 func (q *quorum) put(t testing.TB, key, value string, ttl time.Duration, nodes ...int) {
 	t.Helper()
 	for _, i := range nodes {
-		must(t, q.servers[i].Client.Set(t.Context(), key, value, ttl).Err())
+		require.NoError(t, q.servers[i].Client.Set(t.Context(), key, value, ttl).Err())
 		t.Cleanup(func() { q.servers[i].Client.Del(context.Background(), key) })
 	}
 }
 
-// drop deletes key on the nodes, behind the library's back.
+// drop deletes key on the nodes, as another client would.
 func (q *quorum) drop(t testing.TB, key string, nodes ...int) {
 	t.Helper()
 	for _, i := range nodes {
-		must(t, q.servers[i].Client.Del(t.Context(), key).Err())
+		require.NoError(t, q.servers[i].Client.Del(t.Context(), key).Err())
 	}
 }
 
-// want fails unless the servers soon keep these values at key, in order; empty
-// is no key.
-func (q *quorum) want(t testing.TB, key string, values ...string) {
-	t.Helper()
-	eventually(t, func() error {
-		kept := make([]string, len(q.servers))
-		for i, s := range q.servers {
-			value, err := s.Client.Get(t.Context(), key).Result()
-			if err != nil && !errors.Is(err, redis.Nil) {
-				return fmt.Errorf("looking at %q on %s: %w", key, s.Addr, err)
-			}
-			kept[i] = value
-		}
-		if !slices.Equal(kept, values) {
-			return fmt.Errorf("the servers keep %q at %q, want %q", kept, key, values)
-		}
-		return nil
-	})
-}
-
-func (q *quorum) wantEverywhere(t testing.TB, key, value string) {
-	t.Helper()
-	q.want(t, key, slices.Repeat([]string{value}, len(q.servers))...)
-}
-
-func (q *quorum) wantFree(t testing.TB, key string) {
-	t.Helper()
-	q.wantEverywhere(t, key, "")
-}
-
-// cut ends the connections of the nodes, which refuse new ones until mend.
+// cut resets the connections to the nodes, and refuses new ones until restore.
 func (q *quorum) cut(nodes ...int) {
 	for _, i := range nodes {
 		q.proxies[i].Down()
 	}
 }
 
-// hold keeps messages on their way until mend: commands whose name begins so,
-// or the replies to them, and all that is behind them on their connection. The
-// channel is closed when each of the nodes has one held.
+// hold delays, until restore, the commands whose name starts with name, or their replies, and
+// all that follows on their connection. The channel is closed when each of the nodes has held one.
 func (q *quorum) hold(way proxy.Direction, name string, nodes ...int) <-chan struct{} {
 	var missing atomic.Int32
 	missing.Store(int32(len(nodes)))
 	all := make(chan struct{})
 	for _, i := range nodes {
-		held := false // a proxy asks its rule about one message at a time
+		held := false // a proxy calls its rule for one message at a time
 		q.proxies[i].Handle(func(m proxy.Message) proxy.Action {
 			if m.Direction != way || !strings.HasPrefix(m.Name, name) {
 				return proxy.Pass
@@ -255,8 +132,8 @@ func (q *quorum) hold(way proxy.Direction, name string, nodes ...int) <-chan str
 	return all
 }
 
-// mend lets everything pass again, what was held first.
-func (q *quorum) mend(t testing.TB) {
+// restore ends all network faults, and delivers the held messages.
+func (q *quorum) restore(t testing.TB) {
 	t.Helper()
 	for _, p := range q.proxies {
 		p.Handle(nil)
@@ -265,4 +142,125 @@ func (q *quorum) mend(t testing.TB) {
 		p.Release()
 		p.Up(t)
 	}
+}
+
+// pttl returns the PTTL of key on one server.
+func (q *quorum) pttl(t testing.TB, key string, node int) time.Duration {
+	t.Helper()
+	ttl, err := q.servers[node].Client.PTTL(t.Context(), key).Result()
+	require.NoError(t, err)
+	return ttl
+}
+
+// awaitSubscriber returns when every server has a subscriber for the release of resource.
+func (q *quorum) awaitSubscriber(t testing.TB, resource string) {
+	t.Helper()
+	channel := "redlock:released:0:" + resource
+	require.Eventually(t, func() error {
+		for _, s := range q.servers {
+			if n, err := s.Client.PubSubNumSub(t.Context(), channel).Result(); err != nil || n[channel] == 0 {
+				return fmt.Errorf("%s has no subscriber (%v)", s.Addr, err)
+			}
+		}
+		return nil
+	})
+}
+
+// wantVotes returns when each of the nodes has stored a new lock of m.
+func (q *quorum) wantVotes(t testing.TB, m *redlock.Manager, nodes ...int) {
+	t.Helper()
+	for _, i := range nodes {
+		require.Eventually(t, func() error {
+			lock, err := m.TryLock(t.Context(), newResource(t))
+			if err != nil {
+				return err
+			}
+			defer lock.Unlock(t.Context())
+			// TryLock returns with the majority, so the request to this node may be in flight.
+			var value string
+			for delay := time.Millisecond; delay < 200*time.Millisecond; delay *= 2 {
+				value, err = q.servers[i].Client.Get(t.Context(), lock.Resource()).Result()
+				if value == lock.Token() {
+					return nil
+				}
+				time.Sleep(delay)
+			}
+			return fmt.Errorf("node %d does not vote: GET = %q, %v", i, value, err)
+		})
+	}
+}
+
+// lockRetrying is lock for a manager with a short timeout.
+func (q *quorum) lockRetrying(t testing.TB, m *redlock.Manager, opts ...redlock.LockOption) *redlock.Lock {
+	t.Helper()
+	lock := acquireRetrying(t, m, newResource(t), opts...)
+	q.repair(t, lock)
+	return lock
+}
+
+// expire sets the TTL of key on the nodes.
+func (q *quorum) expire(t testing.TB, key string, ttl time.Duration, nodes ...int) {
+	t.Helper()
+	for _, i := range nodes {
+		require.NoError(t, q.servers[i].Client.PExpire(t.Context(), key, ttl).Err())
+	}
+}
+
+// want returns when the servers store these values at key, in order. "" is no key.
+func (q *quorum) want(t testing.TB, key string, values ...string) {
+	t.Helper()
+	require.Eventually(t, func() error { return q.check(t, key, values) })
+}
+
+func (q *quorum) check(t testing.TB, key string, want []string) error {
+	got := make([]string, len(q.servers))
+	for i, s := range q.servers {
+		value, err := s.Client.Get(t.Context(), key).Result()
+		if err != nil && !errors.Is(err, redis.Nil) {
+			return fmt.Errorf("GET %q on %s: %w", key, s.Addr, err)
+		}
+		got[i] = value
+	}
+	if !slices.Equal(got, want) {
+		return fmt.Errorf("GET %q = %q, want %q", key, got, want)
+	}
+	return nil
+}
+
+// wantEverywhere returns when every server stores value at key.
+func (q *quorum) wantEverywhere(t testing.TB, key, value string) {
+	t.Helper()
+	q.want(t, key, slices.Repeat([]string{value}, len(q.servers))...)
+}
+
+// wantFree returns when no server has key.
+func (q *quorum) wantFree(t testing.TB, key string) {
+	t.Helper()
+	q.wantEverywhere(t, key, "")
+}
+
+// wantFailedNodes requires that err is a multierror with a NodeError for exactly these nodes.
+func (q *quorum) wantFailedNodes(t testing.TB, err error, nodes ...int) {
+	t.Helper()
+	all := require.ErrorAs[*multierror.Error](t, err)
+	if len(all.Errors) != len(nodes) {
+		t.Fatalf("error = %v, want one for each of the nodes %v", err, nodes)
+	}
+	for i, node := range nodes {
+		name := q.nodes[node].String()
+		require.Equal(t, "NodeError.Node", require.ErrorAs[*redlock.NodeError](t, all.Errors[i]).Node, name)
+		require.ErrorContains(t, err, name)
+	}
+}
+
+// repair extends lock until every server has its key, which a request that timed out may have missed.
+func (q *quorum) repair(t testing.TB, lock *redlock.Lock) {
+	t.Helper()
+	require.Eventually(t, func() error {
+		err := q.check(t, lock.Resource(), slices.Repeat([]string{lock.Token()}, len(q.servers)))
+		if err != nil {
+			err = errors.Join(err, lock.Extend(t.Context(), 0))
+		}
+		return err
+	})
 }

@@ -13,13 +13,11 @@ import (
 	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// Redsync is another library of the same algorithm. Both must be able to lock
-// the same resources on the same nodes: programs are changed over one by one.
-
-// redsync is its lock of a resource.
+// redsync returns a redsync mutex on the servers of q.
 func (q *quorum) redsync(resource string, expiry time.Duration) *redsync.Mutex {
 	var pools []redsyncredis.Pool
 	for _, s := range q.servers {
@@ -29,53 +27,59 @@ func (q *quorum) redsync(resource string, expiry time.Duration) *redsync.Mutex {
 	return redsync.New(pools...).NewMutex(resource, redsync.WithExpiry(expiry), redsync.WithTimeoutFactor(0.5))
 }
 
-func TestRedsyncIsRefusedWhileWeHoldTheLock(t *testing.T) {
-	shows(t, "L12")
+// redsync cannot acquire a lock that this library holds, so programs can migrate one at a time.
+func TestRedsync_Excluded(t *testing.T) {
+	t.Parallel()
 	q := shared(t, 3)
 	lock := q.lock(t, q.manager(t, redlock.Config{}))
 	mutex := q.redsync(lock.Resource(), time.Minute)
 	if err := mutex.TryLockContext(t.Context()); !errors.As(err, new(*redsync.ErrTaken)) {
-		t.Errorf("redsync got %v", err)
+		t.Errorf("redsync returned %v, want ErrTaken", err)
 	}
 	q.wantEverywhere(t, lock.Resource(), lock.Token()) // it has cleaned up after itself, and only that
-	must(t, lock.Unlock(t.Context()))
+	require.NoError(t, lock.Unlock(t.Context()))
 	q.wantFree(t, lock.Resource())
-	must(t, mutex.TryLockContext(t.Context()))
+	require.NoError(t, mutex.TryLockContext(t.Context()))
 	_, err := mutex.UnlockContext(t.Context())
-	must(t, err)
+	require.NoError(t, err)
 }
 
-func TestWeAreRefusedWhileRedsyncHoldsTheLock(t *testing.T) {
-	shows(t, "L12")
+// This library cannot acquire a lock that redsync holds.
+func TestRedsync_Excludes(t *testing.T) {
+	t.Parallel()
 	q := shared(t, 3)
-	m, resource := q.manager(t, redlock.Config{}), q.resource(t)
+	m, resource := q.manager(t, redlock.Config{}), newResource(t)
 	mutex := q.redsync(resource, time.Minute)
-	must(t, mutex.TryLockContext(t.Context()))
+	require.NoError(t, mutex.TryLockContext(t.Context()))
 	_, err := m.TryLock(t.Context(), resource)
-	wantErr(t, err, redlock.ErrTaken)
+	require.ErrorIs(t, err, redlock.ErrTaken)
 	q.wantEverywhere(t, resource, mutex.Value())
 	if ok, err := mutex.UnlockContext(t.Context()); !ok {
 		t.Errorf("redsync has lost its lock: %v", err)
 	}
 	lock, err := m.TryLock(t.Context(), resource)
-	must(t, err)
-	must(t, lock.Unlock(t.Context()))
+	require.NoError(t, err)
+	require.NoError(t, lock.Unlock(t.Context()))
 }
 
-// Each contender stays until it is done or its validity is over, whichever is
-// first, and now and then forgets to unlock.
-func TestNoTwoHoldersOverlapWhereRedsyncAndThisLibraryContend(t *testing.T) {
-	shows(t, "L1", "L12")
-	const ttl, turns = 400 * time.Millisecond, 10
+// The holders of both libraries never overlap within their validity, even if some do not unlock.
+func TestRedsync_Contention(t *testing.T) {
+	t.Parallel()
+	const ttl, turns = 250 * time.Millisecond, 10
 	q := shared(t, 3)
-	m, resource := q.manager(t, redlock.Config{TTL: ttl, NodeTimeout: ttl / 2}), q.resource(t)
-	var inside atomic.Int32
+	m, resource := q.manager(t, redlock.Config{TTL: ttl, NodeTimeout: ttl / 2}), newResource(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*require.Deadline)
+	defer cancel()
+	var holder atomic.Pointer[time.Time] // the end of its validity
+	var total atomic.Int32
 	stay := func(until time.Time, unlock func()) {
-		if n := inside.Add(1); n != 1 && time.Now().Before(until) {
-			t.Errorf("%d hold the lock at once", n)
+		total.Add(1)
+		other := holder.Swap(&until)
+		if now := time.Now(); other != nil && now.Before(*other) && now.Before(until) {
+			t.Error("two holders are valid at once")
 		}
-		time.Sleep(min(rand.N(20*time.Millisecond), time.Until(until)-50*time.Millisecond))
-		inside.Add(-1)
+		time.Sleep(rand.N(20 * time.Millisecond))
+		holder.CompareAndSwap(&until, nil)
 		if rand.IntN(4) > 0 {
 			unlock()
 		}
@@ -83,7 +87,7 @@ func TestNoTwoHoldersOverlapWhereRedsyncAndThisLibraryContend(t *testing.T) {
 	var all sync.WaitGroup
 	for range 3 {
 		all.Go(func() {
-			for won := 0; won < turns; {
+			for won := 0; won < turns && ctx.Err() == nil; {
 				if lock, err := m.TryLock(t.Context(), resource); err == nil {
 					stay(lock.Until(), func() { _ = lock.Unlock(context.Background()) })
 					won++
@@ -92,7 +96,7 @@ func TestNoTwoHoldersOverlapWhereRedsyncAndThisLibraryContend(t *testing.T) {
 			}
 		})
 		all.Go(func() {
-			for won := 0; won < turns; {
+			for won := 0; won < turns && ctx.Err() == nil; {
 				mutex := q.redsync(resource, ttl)
 				if mutex.TryLockContext(t.Context()) == nil {
 					stay(mutex.Until(), func() { _, _ = mutex.UnlockContext(context.Background()) })
@@ -103,14 +107,15 @@ func TestNoTwoHoldersOverlapWhereRedsyncAndThisLibraryContend(t *testing.T) {
 		})
 	}
 	all.Wait()
+	require.Equal(t, "turns", total.Load(), 6*turns)
 }
 
 // Callers of both libraries that loop on one lock all get turns.
 func TestRedsync_NobodyStarves(t *testing.T) {
-	shows(t, "L12")
+	t.Parallel()
 	const turns, hold = 5, 5 * time.Millisecond
 	q := shared(t, 3)
-	resource := q.resource(t)
+	resource := newResource(t)
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	var served atomic.Int32

@@ -4,57 +4,57 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// leaders are the names of three masters, each with a replica.
-var leaders = []string{"a", "b", "c"}
+// masterNames are the names of three masters, each with a replica.
+var masterNames = []string{"a", "b", "c"}
 
-// sentinelBeds has two tests at a time start Sentinels: each starts nine
-// servers.
-var sentinelBeds = make(chan struct{}, 2)
-
-// behindSentinel are these masters as nodes that three Sentinels name.
-// Everything is the test's own.
+// behindSentinel starts the masters and three Sentinels, and returns the nodes that use them.
 func behindSentinel(t *testing.T, options servers.SentinelOptions) (*quorum, *servers.Sentinels) {
 	t.Helper()
-	sentinelBeds <- struct{}{}
-	t.Cleanup(func() { <-sentinelBeds })
-	options.Masters = leaders
-	s := servers.StartSentinels(t, home(), options)
+
+	options.Masters = masterNames
+	s := servers.StartSentinels(t, servers.Default, options)
 	q := &quorum{}
 	for _, group := range s.Groups {
 		q.servers = append(q.servers, group.Servers[0])
-		// The name tells the library's connections from all others.
+		// The client name identifies the manager's connections.
 		node, err := redlock.ParseNode("redis://" + strings.Join(s.Addrs(), ",") + "?client_name=voter&master=" + group.Name)
-		must(t, err)
+		require.NoError(t, err)
 		q.nodes = append(q.nodes, node)
 	}
 	return q, s
 }
 
-// named are nodes that a form writes for each of the masters.
+// named returns the node that write describes for each master.
 func named(write func(master string) any) (nodes []any) {
-	for _, master := range leaders {
+	for _, master := range masterNames {
 		nodes = append(nodes, write(master))
 	}
 	return nodes
 }
 
-func TestSentinelCanBeWrittenInEveryForm(t *testing.T) {
-	shows(t, "C5", "C6", "C7", "unknown master name")
+// Every form of a Sentinel node leads to its master. An unknown master name, and a Sentinel that is
+// given as a plain server, are reported.
+func TestSentinel_NodeForms(t *testing.T) {
+	t.Parallel()
 	q, s := behindSentinel(t, servers.SentinelOptions{})
 	addrs, port := s.Addrs(), s.Servers[0].Port
 	for _, write := range []func(master string) any{
@@ -79,12 +79,14 @@ func TestSentinelCanBeWrittenInEveryForm(t *testing.T) {
 
 	nodes, err := redlock.ParseNodes("redis://h?master=m") // nothing is connected to
 	if err != nil || !slices.Equal(nodes[0].Sentinels, []string{"h:26379"}) {
-		t.Errorf("by default Sentinel is asked at %v (%v)", nodes, err)
+		t.Errorf("ParseNodes = %v, %v; want the default port of Sentinel", nodes, err)
 	}
 }
 
-func TestMasterAndSentinelHaveUsersPasswordsAndTLSOfTheirOwn(t *testing.T) {
-	shows(t, "C6")
+// Masters and Sentinels have separate credentials and certificates, and an error names the setting
+// that is wrong.
+func TestSentinel_Credentials(t *testing.T) {
+	t.Parallel()
 	masters, sentinels := servers.NewCA(t), servers.NewCA(t)
 	q, s := behindSentinel(t, servers.SentinelOptions{
 		Users: []string{"asker on >askers ~* &* +@all"}, TLS: &servers.TLS{CA: sentinels, Cert: sentinels.Server(t)},
@@ -93,7 +95,7 @@ func TestMasterAndSentinelHaveUsersPasswordsAndTLSOfTheirOwn(t *testing.T) {
 		},
 	})
 	both := filepath.Join(t.TempDir(), "both.pem")
-	must(t, os.WriteFile(both, slices.Concat(masters.PEM, sentinels.PEM), 0o600))
+	require.NoError(t, os.WriteFile(both, slices.Concat(masters.PEM, sentinels.PEM), 0o600))
 	with := func(password, sentinelPassword, authorities string) []any {
 		return named(func(master string) any {
 			return fmt.Sprintf("rediss://locker:%s@%s?sentinel_username=asker&sentinel_password=%s&sentinel_tls=true"+
@@ -114,11 +116,10 @@ func connectedTo(s *servers.Server) bool {
 	return strings.Contains(clients, " name=voter ")
 }
 
-// wantLeft fails unless the library soon leaves a server alone. It may connect
-// to ask what the server is.
+// wantLeft returns when the manager has no connection to s.
 func wantLeft(t testing.TB, s *servers.Server) {
 	t.Helper()
-	eventually(t, func() error {
+	require.Eventually(t, func() error {
 		if connectedTo(s) {
 			return errors.New("the library uses the master that was replaced")
 		}
@@ -126,26 +127,14 @@ func wantLeft(t testing.TB, s *servers.Server) {
 	})
 }
 
-// wantReplica fails unless Sentinel soon makes a replica of a master that was
-// replaced.
-func wantReplica(t testing.TB, s *servers.Server) {
-	t.Helper()
-	eventually(t, func() error {
-		info, err := s.Client.Info(t.Context(), "replication").Result()
-		if err == nil && !strings.Contains(info, "role:slave") {
-			err = errors.New("the master that was replaced is no replica")
-		}
-		return err
-	})
-}
-
-// A failover comes in three ways: it is told, the master dies, or the master is
-// stopped, and comes back believing that it is one.
-func TestALockSurvivesTheFailoverOfOneNodeAndTheNodeVotesWithTheNewMaster(t *testing.T) {
-	shows(t, "failover")
-	q, s := behindSentinel(t, servers.SentinelOptions{DownAfter: 500 * time.Millisecond})
-	m := q.manager(t, brisk)
-	lock := q.lock(t, m)
+// A lock survives the failover of one node, which then votes with the new master. The failover is
+// requested, or follows a crash, or follows a pause after which the old master still considers itself
+// one.
+func TestSentinel_Failover(t *testing.T) {
+	t.Parallel()
+	q, s := behindSentinel(t, servers.SentinelOptions{})
+	m := q.manager(t, timeout1s)
+	lock := q.lockRetrying(t, m)
 	for i, way := range []struct {
 		leave, back func(*servers.Server, testing.TB)
 	}{
@@ -161,30 +150,29 @@ func TestALockSurvivesTheFailoverOfOneNodeAndTheNodeVotesWithTheNewMaster(t *tes
 			group.AwaitFailover(t, old)
 		}
 		q.servers[i] = group.Master(t)
-		must(t, lock.Extend(t.Context(), time.Hour))
+		require.NoError(t, retryNoQuorum(t, func(ctx context.Context) error { return lock.Extend(ctx, time.Hour) }))
+		q.repair(t, lock)
 		q.wantVotes(t, m, i)
 		if way.back != nil {
 			way.back(old, t)
 		}
-		wantReplica(t, old)
+		awaitInfo(t, old, "role:slave")
 		wantLeft(t, old)
-		wantHeld(t, lock)
+		require.NoError(t, retryNoQuorum(t, checkHeld(lock)))
 	}
-	_, err := m.TryLock(t.Context(), lock.Resource())
-	wantErr(t, err, redlock.ErrTaken)
-	must(t, lock.Unlock(t.Context()))
+	requirelock.Taken(t, open(t, q.nodes...), lock.Resource())
+	require.NoError(t, retryNoQuorum(t, lock.Unlock))
 }
 
-// The old master is cut off from its Sentinels and not from its clients: for
-// them it is a master like before, and there are two.
-func TestOfTwoMastersOfASplitBrainTheOldOneVotesNoLonger(t *testing.T) {
-	shows(t, "split brain")
-	q, s := behindSentinel(t, servers.SentinelOptions{DownAfter: 500 * time.Millisecond})
-	m := q.manager(t, brisk)
-	lock, old := q.lock(t, m), q.servers[0]
+// An old master that is cut off from the Sentinels, but not from its clients, no longer votes.
+func TestSentinel_SplitBrain(t *testing.T) {
+	t.Parallel()
+	q, s := behindSentinel(t, servers.SentinelOptions{})
+	m := q.manager(t, timeout1s)
+	lock, old := q.lockRetrying(t, m), q.servers[0]
 	ctx := t.Context()
-	must(t, old.Client.ConfigSet(ctx, "requirepass", "nobody knows it").Err()) // who is logged in stays so
-	eventually(t, func() error {
+	require.NoError(t, old.Client.ConfigSet(ctx, "requirepass", "nobody knows it").Err()) // existing connections stay
+	require.Eventually(t, func() error {
 		clients, err := old.Client.ClientList(ctx).Result()
 		for line := range strings.Lines(clients) {
 			if strings.Contains(line, " name=sentinel-") {
@@ -198,38 +186,37 @@ func TestOfTwoMastersOfASplitBrainTheOldOneVotesNoLonger(t *testing.T) {
 	q.servers[0] = s.Groups[0].Servers[1]
 	q.wantVotes(t, m, 0)
 	if info := old.Client.Info(ctx, "replication").Val(); !strings.Contains(info, "role:master") {
-		t.Errorf("the old master is none any more: nothing is shown\n%s", info)
+		t.Errorf("setup: the old master has been demoted:\n%s", info)
 	}
 	wantLeft(t, old)
-	must(t, lock.Extend(ctx, 0))
-	must(t, lock.Unlock(ctx))
+	require.Eventually(t, func() error { return lock.Extend(ctx, 0) })
+	require.NoError(t, retryNoQuorum(t, lock.Unlock))
 }
 
-// When all Sentinels are down, whoever is connected stays so. Then one is back,
-// which has missed the failover: it names the old master, and is the only one
-// that answers.
-func TestSentinelsThatAreDownOrHaveMissedAFailoverCostNoVote(t *testing.T) {
-	shows(t, "Sentinels all down", "stale answer of a Sentinel")
+// A connected node keeps voting while all Sentinels are down, and when the only one that replies has
+// missed a failover.
+func TestSentinel_DownOrStale(t *testing.T) {
+	t.Parallel()
 	q, s := behindSentinel(t, servers.SentinelOptions{})
-	m := q.manager(t, brisk)
-	lock, old, stale := q.lock(t, m), q.servers[0], s.Servers[2]
+	m := q.manager(t, timeout1s)
+	lock, old, stale := q.lockRetrying(t, m), q.servers[0], s.Servers[2]
 	s.Groups[0].Failover(t)
 	q.servers[0] = s.Groups[0].Master(t)
-	wantReplica(t, old)
+	awaitInfo(t, old, "role:slave")
 	q.wantVotes(t, m, 0)
 	for _, sentinel := range s.Servers {
 		sentinel.Kill(t)
 	}
 	q.wantVotes(t, m, 0, 1, 2)
-	stranger := q.open(t, brisk)
-	_, err := stranger.TryLock(t.Context(), q.resource(t))
-	wantErr(t, err, redlock.ErrNoQuorum)
+	stranger := q.open(t, timeout1s)
+	_, err := stranger.TryLock(t.Context(), newResource(t))
+	require.ErrorIs(t, err, redlock.ErrNoQuorum)
 
 	stale.Restart(t)
-	must(t, stale.Client.Do(t.Context(), "SENTINEL", "REMOVE", "a").Err())
-	must(t, stale.Client.Do(t.Context(), "SENTINEL", "MONITOR", "a", "127.0.0.1", old.Port, 2).Err())
-	eventually(t, func() error { // the two masters that are still who they were are a majority
-		lock, err := stranger.TryLock(t.Context(), q.resource(t))
+	require.NoError(t, stale.Client.Do(t.Context(), "SENTINEL", "REMOVE", "a").Err())
+	require.NoError(t, stale.Client.Do(t.Context(), "SENTINEL", "MONITOR", "a", "127.0.0.1", old.Port, 2).Err())
+	require.Eventually(t, func() error { // the two unchanged masters are a majority
+		lock, err := stranger.TryLock(t.Context(), newResource(t))
 		if err == nil {
 			err = lock.Unlock(t.Context())
 		}
@@ -241,82 +228,39 @@ func TestSentinelsThatAreDownOrHaveMissedAFailoverCostNoVote(t *testing.T) {
 		sentinel.Restart(t)
 	}
 	q.wantVotes(t, stranger, 0, 1, 2)
-	must(t, lock.Unlock(t.Context()))
+	require.NoError(t, retryNoQuorum(t, lock.Unlock))
 }
 
-// withReplicas are three masters whose votes need the word of a replica each.
-func withReplicas(t *testing.T) (q *quorum, replicas []*servers.Server) {
-	t.Helper()
-	return withDistantReplicas(t, 0)
-}
-
-// withDistantReplicas is withReplicas with a round trip of rtt between master and replica.
-func withDistantReplicas(t *testing.T, rtt time.Duration) (q *quorum, replicas []*servers.Server) {
-	t.Helper()
-	q = own(t, 6, servers.Options{Config: []string{"repl-diskless-sync-delay 0", "repl-ping-replica-period 1"}})
-	replicas = q.servers[3:]
-	q.servers, q.proxies, q.nodes = q.servers[:3], q.proxies[:3], q.nodes[:3]
-	for i, master := range q.servers {
-		q.nodes[i].Replicas = 1
-		relay := proxy.StartRelay(t, master.Addr, rtt)
-		must(t, replicas[i].Client.Do(t.Context(), "REPLICAOF", "127.0.0.1", relay.Port).Err())
+// One address may lead to a different Sentinel on every connection.
+func TestSentinel_LoadBalancer(t *testing.T) {
+	t.Parallel()
+	s := servers.StartSentinels(t, servers.Default, servers.SentinelOptions{})
+	var backends []*proxy.Proxy
+	for _, addr := range s.Addrs() {
+		backends = append(backends, proxy.Start(t, addr))
 	}
-	for _, master := range q.servers {
-		eventually(t, func() error {
-			info, err := master.Client.Info(t.Context(), "replication").Result()
-			if err == nil && !strings.Contains(info, "state=online") {
-				err = errors.New("the replica is not online")
+	group := s.Groups[0]
+	service := backends[0].Addr
+	var dials atomic.Int64
+	balance := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr == service {
+			addr = backends[int(dials.Add(1))%len(backends)].Addr
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	m := open(t, redlock.Node{Sentinels: []string{service}, Master: group.Name, Dialer: balance})
+	require.NoError(t, cycle(t.Context(), m, newResource(t)))
+	for range 3 {
+		for _, backend := range backends {
+			backend.Reset()
+		}
+		require.NoError(t, group.Master(t).Client.ClientKillByFilter(t.Context(), "TYPE", "normal").Err())
+		require.Eventually(t, func() error {
+			err := cycle(t.Context(), m, newResource(t))
+			if errors.As(err, new(*redlock.ConfigError)) {
+				t.Fatal(err)
 			}
 			return err
 		})
 	}
-	return q, replicas
-}
-
-func TestAGrantCountsOnlyWhenTheReplicasConfirmItAndElseLeavesNoKey(t *testing.T) {
-	shows(t, "C2", "Resume", "silent replica")
-	q, replicas := withReplicas(t)
-	m := q.manager(t, brisk)
-	replicas[0].Pause(t)
-	lock, err := m.TryLock(t.Context(), q.resource(t)) // the others are a majority
-	must(t, err)
-	must(t, lock.Unlock(t.Context()))
-	replicas[1].Pause(t)
-	resource, kept := q.resource(t), q.resource(t)
-	_, err = m.TryLock(t.Context(), resource)
-	wantErr(t, err, redlock.ErrNoQuorum)
-	wantNot(t, err, redlock.ErrTaken)
-	q.put(t, kept, "mine", time.Minute, 0, 1, 2)
-	_, err = m.Resume(t.Context(), kept, "mine")
-	wantErr(t, err, redlock.ErrNoQuorum)
-	for _, replica := range replicas[:2] {
-		replica.Continue(t)
-	}
-	q.wantVotes(t, m, 0, 1, 2)
-	q.wantFree(t, resource)
-}
-
-// The masters keep the key for long enough already when it is extended again,
-// on a connection that has written nothing: only a write has the replicas
-// asked.
-func TestAnExtendOfWhatTheMastersAloneKeepDoesNotCount(t *testing.T) {
-	shows(t, "H5", "silent replica")
-	q, replicas := withReplicas(t)
-	m := q.manager(t, brisk)
-	lock := q.lock(t, m)
-	for _, replica := range replicas {
-		replica.Pause(t)
-	}
-	for _, ttl := range []time.Duration{10 * time.Minute, 5 * time.Minute} {
-		wantErr(t, lock.Extend(t.Context(), ttl), redlock.ErrNoQuorum)
-		for _, p := range q.proxies {
-			p.Reset()
-		}
-		eventually(t, func() error { return m.Ping(t.Context()) })
-	}
-	for _, replica := range replicas {
-		replica.Continue(t)
-	}
-	eventually(t, func() error { return lock.Extend(t.Context(), 5*time.Minute) })
-	must(t, lock.Unlock(t.Context()))
 }

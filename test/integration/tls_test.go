@@ -6,26 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// wantRefused fails unless the nodes give no lock, and one of them is soon said
-// to have a bad setting, in these words.
-func (q *quorum) wantRefused(t *testing.T, nodes any, field, words string) {
-	t.Helper()
-	parsed, err := redlock.ParseNodes(nodes)
-	must(t, err)
-	m, resource := q.open(t, redlock.Config{Nodes: parsed}), q.resource(t)
-	eventually(t, func() error { // a first connection may take too long on a busy machine
-		_, err := m.TryLock(t.Context(), resource)
-		wantErr(t, err, redlock.ErrNoQuorum)
-		return checkBad(err, field, words)
-	})
-	q.wantFree(t, resource)
-}
-
-// uris are the addresses of the servers as URIs with this scheme and query.
+// uris returns the addresses of the servers as URIs with this scheme and query.
 func (q *quorum) uris(scheme, query string) (uris []string) {
 	for _, s := range q.servers {
 		uris = append(uris, scheme+"://"+s.Addr+"?"+query)
@@ -33,8 +19,10 @@ func (q *quorum) uris(scheme, query string) (uris []string) {
 	return uris
 }
 
-func TestTLSIsSpokenWithAnAuthorityAndAClientCertificate(t *testing.T) {
-	shows(t, "C2", "C3", "Configuration")
+// Every form of a node supports a private CA and a client certificate. Connecting without TLS fails
+// with a hint.
+func TestTLS_ClientCertificate(t *testing.T) {
+	t.Parallel()
 	ca := servers.NewCA(t)
 	client := ca.Client(t)
 	cert, key := client.Files(t)
@@ -55,16 +43,15 @@ func TestTLSIsSpokenWithAnAuthorityAndAClientCertificate(t *testing.T) {
 	q.wantHint(t, q.uris("redis", "db=0"), "requires TLS")
 }
 
-// wantHint fails unless the nodes cannot be used, and each says why that may
-// be.
+// wantHint requires that Ping fails on nodes, with words in the errors of a majority.
 func (q *quorum) wantHint(t *testing.T, nodes any, words string) {
 	t.Helper()
 	parsed, err := redlock.ParseNodes(nodes)
-	must(t, err)
+	require.NoError(t, err)
 	m := q.open(t, redlock.Config{Nodes: parsed})
-	eventually(t, func() error {
+	require.Eventually(t, func() error {
 		err := m.Ping(t.Context())
-		wantErr(t, err, redlock.ErrNoQuorum)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		if strings.Count(fmt.Sprint(err), words) < 2 {
 			return fmt.Errorf("got %w, want %q", err, words)
 		}
@@ -72,8 +59,10 @@ func (q *quorum) wantHint(t *testing.T, nodes any, words string) {
 	})
 }
 
-func TestAServerWithABadCertificateIsRefusedUnlessItIsNotChecked(t *testing.T) {
-	shows(t, "C2", "C6", "bad certificate", "plain server")
+// A server with a bad certificate is refused unless verification is off. TLS to a plain server fails
+// with a hint.
+func TestTLS_BadCertificate(t *testing.T) {
+	t.Parallel()
 	ca, other := servers.NewCA(t), servers.NewCA(t)
 	for words, bad := range map[string]struct {
 		cert  servers.Pair

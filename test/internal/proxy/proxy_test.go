@@ -11,10 +11,13 @@ import (
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// A fault that does nothing would let the tests that rely on it pass.
-func TestAnActionHappensToItsMessageAlone(t *testing.T) {
+// An action affects the message that the rule selects, and no other. One that did nothing would
+// let the tests that rely on it pass.
+func TestProxy_Actions(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
 		direction Direction
@@ -45,13 +48,11 @@ func TestAnActionHappensToItsMessageAlone(t *testing.T) {
 				return Pass
 			})
 			conn, err := net.Dial("tcp", p.Addr)
-			if err != nil {
-				t.Fatal(err)
-			}
+			require.NoError(t, err)
 			defer conn.Close()
 			_, _ = io.WriteString(conn, "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n*1\r\n$4\r\nPING\r\n")
 			reads := make([]byte, len(tc.reads))
-			_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+			_ = conn.SetReadDeadline(time.Now().Add(require.Deadline))
 			if _, err := io.ReadFull(conn, reads); err != nil || string(reads) != tc.reads {
 				t.Errorf("the client reads %q (%v), want %q", reads, err, tc.reads)
 			}
@@ -64,7 +65,7 @@ func TestAnActionHappensToItsMessageAlone(t *testing.T) {
 			}
 			awaitCounter(t, server, tc.executed)
 			if tc.action == Hold {
-				conn.Close() // who has sent it may be gone
+				conn.Close() // the sender may be gone
 				p.Release()
 				awaitCounter(t, server, "1")
 			}
@@ -74,11 +75,10 @@ func TestAnActionHappensToItsMessageAlone(t *testing.T) {
 
 func awaitCounter(t *testing.T, server *miniredis.Miniredis, want string) {
 	t.Helper()
-	got := ""
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if got, _ = server.Get("n"); got == want {
-			return
+	require.Eventually(t, func() error {
+		if got, _ := server.Get("n"); got != want {
+			return fmt.Errorf("INCR was executed %q times, want %q", got, want)
 		}
-	}
-	t.Errorf("INCR was executed %q times, want %q", got, want)
+		return nil
+	})
 }

@@ -15,18 +15,16 @@ import (
 //go:embed clock/clock.c
 var clockSource []byte
 
-// needClock skips the test where [Options.Clock] cannot work: the clock is a
+// needClock fails the test where [Options.Clock] cannot work: the clock is a
 // library that the server loads before all others, compiled on the spot.
 func needClock(t testing.TB) {
 	t.Helper()
-	reason := ""
-	if _, err := exec.LookPath("cc"); err != nil {
-		reason = "a server's clock cannot be moved: there is no C compiler (cc)"
-	}
 	if runtime.GOOS != "linux" {
-		reason = "a server's clock can be moved on Linux only"
+		t.Fatal("a server's clock can be moved on Linux only")
 	}
-	SkipFor(t, reason)
+	if _, err := exec.LookPath("cc"); err != nil {
+		t.Fatal("moving a server's clock requires a C compiler (cc)")
+	}
 }
 
 // installClock compiles the library into dir and returns the environment that

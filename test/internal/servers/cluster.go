@@ -1,7 +1,6 @@
 package servers
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -15,6 +14,11 @@ import (
 const (
 	clusterShards = 3
 	clusterSlots  = 16384
+
+	// The cluster-node-timeout is long, so that a slow machine causes no failover, except
+	// during [Cluster.DetectFailures].
+	nodeTimeout      = 2 * patience
+	shortNodeTimeout = 2 * time.Second
 )
 
 // ClusterOptions configure a [Cluster]. The zero value is three masters with one replica each.
@@ -24,10 +28,6 @@ type ClusterOptions struct {
 
 	// NoReplicas starts the masters only.
 	NoReplicas bool
-
-	// NodeTimeout is the cluster-node-timeout. It defaults to 15 seconds, as in Redis,
-	// so that a busy machine causes no failover.
-	NodeTimeout time.Duration
 }
 
 // Cluster is a Redis Cluster that starts with three shards.
@@ -92,12 +92,29 @@ func (c *Cluster) URI() string {
 	return u.String()
 }
 
+// DetectFailures makes the running members soon mark a killed or paused one as failed, and
+// promote its replica, until restore is called.
+func (c *Cluster) DetectFailures(t testing.TB) (restore func()) {
+	t.Helper()
+	set := func(timeout time.Duration) {
+		t.Helper()
+		for _, s := range c.running() {
+			err := s.Client.ConfigSet(t.Context(), "cluster-node-timeout", fmt.Sprint(timeout.Milliseconds())).Err()
+			if err != nil {
+				t.Fatalf("CONFIG SET on %s: %v", s.Addr, err)
+			}
+		}
+	}
+	set(shortNodeTimeout)
+	return func() { set(nodeTimeout) }
+}
+
 func (o ClusterOptions) member() Options {
 	member := o.Member.replicated()
 	member.Config = append(member.Config,
 		"cluster-enabled yes",
 		"cluster-announce-ip "+loopback.Host,
-		fmt.Sprintf("cluster-node-timeout %d", cmp.Or(o.NodeTimeout, 15*time.Second).Milliseconds()),
+		fmt.Sprintf("cluster-node-timeout %d", nodeTimeout.Milliseconds()),
 	)
 	if member.TLS != nil {
 		member.Config = append(member.Config, "tls-cluster yes")

@@ -169,6 +169,7 @@ func (o Options) client(addr string) *redis.Client {
 		Password:                 password,
 		Protocol:                 2,
 		MaxRetries:               -1,
+		ReadTimeout:              patience,
 		DialerRetries:            1,
 		ContextTimeoutEnabled:    true,
 		DisableIdentity:          true,

@@ -1,7 +1,6 @@
 package servers
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,8 +11,15 @@ import (
 	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
-// failoverTimeout is how long Sentinel tries; twice as long lies between two tries.
-const failoverTimeout = 3 * time.Second
+const (
+	// failoverTimeout limits an attempt at a failover. Attempts are twice as far apart.
+	failoverTimeout = 3 * time.Second
+
+	// A master counts as down after downAfter while a test awaits its failover, and otherwise
+	// after neverDown, so that a slow machine causes no failover.
+	downAfter = 500 * time.Millisecond
+	neverDown = time.Hour
+)
 
 // SentinelOptions say what three Sentinels, and the masters that they watch,
 // demand.
@@ -24,10 +30,6 @@ type SentinelOptions struct {
 
 	// Master is how the masters and their replicas are run.
 	Master Options
-
-	// DownAfter is how long a master may be silent before it counts as down.
-	// Defaults to five seconds: no failover that the test has not asked for.
-	DownAfter time.Duration
 
 	// Password, Users and TLS are Sentinel's own, see [Options].
 	Password string
@@ -57,7 +59,6 @@ func StartSentinels(t testing.TB, kind Kind, options SentinelOptions) *Sentinels
 	t.Helper()
 	Need(t, kind)
 	s := &Sentinels{options: options}
-	s.options.DownAfter = cmp.Or(options.DownAfter, 5*time.Second)
 	t.Cleanup(func() {
 		if err := s.stop(); err != nil {
 			t.Errorf("stopping Sentinel: %v", err)
@@ -109,8 +110,15 @@ func (g *Group) Failover(t testing.TB) {
 		if time.Since(told) < 2*failoverTimeout {
 			return nil
 		}
+		if addr, err := g.ask(ctx, g.sentinels.Servers[0]); err != nil || addr != old.Addr {
+			return err // a second request would undo the failover
+		}
+		// Sentinel refuses while its view of the replica is not recent.
+		if err := g.sentinels.Servers[0].Client.Do(ctx, "SENTINEL", "FAILOVER", g.Name).Err(); err != nil {
+			return err
+		}
 		told = time.Now()
-		return g.sentinels.Servers[0].Client.Do(ctx, "SENTINEL", "FAILOVER", g.Name).Err()
+		return nil
 	})
 }
 
@@ -118,7 +126,19 @@ func (g *Group) Failover(t testing.TB) {
 // has taken up its role. It is for a test that has paused or killed old.
 func (g *Group) AwaitFailover(t testing.TB, old *Server) {
 	t.Helper()
+	g.setDownAfter(t, downAfter)
 	g.await(t, old, func(context.Context) error { return nil })
+	g.setDownAfter(t, neverDown)
+}
+
+func (g *Group) setDownAfter(t testing.TB, d time.Duration) {
+	t.Helper()
+	for _, sentinel := range g.sentinels.Servers {
+		err := sentinel.Client.Do(t.Context(), "SENTINEL", "SET", g.Name, "down-after-milliseconds", d.Milliseconds()).Err()
+		if err != nil {
+			t.Fatalf("SENTINEL SET on %s: %v", sentinel.Addr, err)
+		}
+	}
 }
 
 func (g *Group) await(t testing.TB, old *Server, tell func(context.Context) error) {
@@ -205,7 +225,9 @@ func (s *Sentinels) start(ctx context.Context, kind Kind) error {
 func (s *Sentinels) tune(ctx context.Context) error {
 	for _, sentinel := range s.Servers {
 		err := sentinel.Client.Do(ctx, "SENTINEL", "DEBUG",
-			"INFO-PERIOD", 200, "PING-PERIOD", 400, "PUBLISH-PERIOD", 750).Err()
+			"INFO-PERIOD", 200, "PING-PERIOD", 400, "PUBLISH-PERIOD", 750,
+			"TILT-TRIGGER", neverDown.Milliseconds(), // by default, a stall of 2s suspends Sentinel for 30s
+		).Err()
 		if err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ func (s *Sentinels) sentinelOptions() Options {
 func (s *Sentinels) watch(group *Group) []string {
 	lines := []string{
 		fmt.Sprintf("sentinel monitor %s %s %d 2", group.Name, loopback.Host, group.Servers[0].Port),
-		fmt.Sprintf("sentinel down-after-milliseconds %s %d", group.Name, s.options.DownAfter.Milliseconds()),
+		fmt.Sprintf("sentinel down-after-milliseconds %s %d", group.Name, neverDown.Milliseconds()),
 		fmt.Sprintf("sentinel failover-timeout %s %d", group.Name, failoverTimeout.Milliseconds()),
 	}
 	auth := s.options.Master.credentials("sentinel auth-user "+group.Name, "sentinel auth-pass "+group.Name)

@@ -238,6 +238,12 @@ func (s *Server) Continue(t testing.TB) {
 	}
 }
 
+func (s *Server) isPaused() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.paused
+}
+
 func (s *Server) must(t testing.TB, step func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)

@@ -1,0 +1,170 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
+)
+
+// The first call to a distant TLS server succeeds, with at most two round trips between
+// the TLS handshake and the acquire.
+func TestDefaults_ColdTLS(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	server := servers.Start(t, servers.Default, servers.Options{
+		Password: "secret",
+		TLS:      &servers.TLS{CA: ca, Cert: ca.Server(t)},
+	})
+	for _, rtt := range []time.Duration{40 * time.Millisecond, 150 * time.Millisecond} {
+		for _, ttl := range []time.Duration{0, time.Second} {
+			t.Run(fmt.Sprintf("rtt=%v,ttl=%v", rtt, ttl), func(t *testing.T) {
+				t.Parallel()
+				relay := proxy.StartRelay(t, server.Addr, rtt)
+				node := redlock.Node{Host: loopback.Host, Port: relay.Port, Password: "secret", TLSConfig: ca.Config(t)}
+				cfg := redlock.Config{Nodes: []redlock.Node{node}, TTL: ttl}
+				repeatIfSlow(t, 2*time.Second, func() error { // the default ConnectTimeout
+					m := openConfig(t, cfg)
+					defer m.Close(t.Context())
+					before := relay.RoundTrips()
+					if _, err := m.TryLock(t.Context(), newResource(t)); err != nil {
+						return err
+					}
+					// The TLS 1.3 handshake and the acquire take one round trip each. The check for a load
+					// balancer takes two, concurrently on another connection.
+					// With a short TTL, the count can also include a second attempt.
+					if setup := relay.RoundTrips() - before - 4; ttl == 0 && setup > 2 {
+						return fmt.Errorf("%d round trips between TLS and the acquire, want at most 2", setup)
+					}
+					return nil
+				})
+				repeatIfSlow(t, 2*time.Second, func() error { return openConfig(t, cfg).Ping(t.Context()) })
+			})
+		}
+	}
+}
+
+// A call succeeds if its replies arrive while the process is stopped and the lock is still valid.
+func TestDefaults_ProcessPaused(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ pause, ttl time.Duration }{
+		{pause: 300 * time.Millisecond, ttl: 10 * time.Second},
+		{pause: 3 * time.Second, ttl: 10 * time.Second},
+		{pause: 300 * time.Millisecond, ttl: time.Second},
+		{pause: 1100 * time.Millisecond, ttl: 2 * time.Second}, // longer than the wait for a majority
+	} {
+		for call, command := range map[string]string{"trylock": "SET", "extend": "EVAL", "unlock": "EVAL"} {
+			t.Run(fmt.Sprintf("%s,pause=%v,ttl=%v", call, tt.pause, tt.ttl), func(t *testing.T) {
+				t.Parallel()
+				// With a fifth of the TTL on top of the pause, a timeout or the validity can end first.
+				repeatIfSlow(t, tt.pause+tt.ttl/5, func() error {
+					q := shared(t, 1)
+					p := q.startProcess(t, processSpec{Resource: newResource(t), TTL: tt.ttl})
+					if call != "trylock" {
+						require.Eventually(t, func() error { return p.do(t, "trylock").err() })
+					}
+					replied := q.hold(proxy.ToClient, command, 0)
+					p.send(t, call)
+					select {
+					case <-replied:
+					case <-time.After(tt.ttl):
+						return errors.New("the lock has expired without a request")
+					}
+					p.pause(t)
+					q.restore(t)
+					time.Sleep(tt.pause)
+					p.resume(t)
+					return p.receive(t).err()
+				})
+			})
+		}
+	}
+}
+
+// The first call of a resumed process succeeds although a NAT has dropped its connections.
+func TestDefaults_ConnectionsDropped(t *testing.T) {
+	t.Parallel()
+	const pause = 3 * time.Second
+	for name, drop := range map[string]func(*proxy.Proxy){
+		"silent":       (*proxy.Proxy).Silence,
+		"reset":        (*proxy.Proxy).Reset,
+		"reset on use": resetOnUse,
+	} {
+		for _, call := range []string{"trylock", "do"} {
+			t.Run(name+","+call, func(t *testing.T) {
+				t.Parallel()
+				repeatIfSlow(t, pause+2*time.Second, func() error { // the default timeouts are 2s
+					q := shared(t, 3)
+					p := q.startProcess(t, processSpec{Resource: newResource(t)})
+					p.pause(t)
+					time.Sleep(pause)
+					for _, node := range q.proxies {
+						drop(node)
+					}
+					p.send(t, call)
+					p.resume(t)
+					return p.receive(t).err()
+				})
+			})
+		}
+	}
+}
+
+// resetOnUse resets the first connection when it is next used, like a NAT that has no mapping for it.
+func resetOnUse(p *proxy.Proxy) {
+	p.Handle(func(m proxy.Message) proxy.Action {
+		if m.Conn == 1 {
+			return proxy.Reset
+		}
+		return proxy.Pass
+	})
+}
+
+// A process that calls Do in a loop does not starve a waiter that is farther from the nodes.
+func TestDefaults_Fairness(t *testing.T) {
+	t.Parallel()
+	const maxTurns = 10
+	near := shared(t, 3)
+	far := shared(t, 3)
+	for _, p := range far.proxies {
+		p.Delay(proxy.ToServer, 3*time.Millisecond)
+	}
+	m := openDefault(t, far.nodes...)
+	require.NoError(t, retryNoQuorum(t, m.Ping))
+	resource := newResource(t)
+	looper := near.startProcess(t, processSpec{Resource: resource})
+	var turns atomic.Int64
+	near.proxies[0].Handle(func(m proxy.Message) proxy.Action {
+		if m.Direction == proxy.ToServer && m.Name == "SET" { // at least one per turn
+			turns.Add(1)
+		}
+		return proxy.Pass
+	})
+	looper.send(t, "loop")
+	for range 5 {
+		// The looping process has further turns if this one is slow to join the queue.
+		require.Eventually(t, func() error {
+			if n := turns.Load(); n < 3 {
+				return fmt.Errorf("the looping process has had only %d turns", n)
+			}
+			turns.Store(0)
+			waited := int64(-1)
+			err := m.Do(t.Context(), resource, func(context.Context, *redlock.Lock) error {
+				waited = turns.Swap(0)
+				return nil
+			}, redlock.WithWait(require.Deadline))
+			if err != nil || waited < 0 || waited > maxTurns {
+				return fmt.Errorf("Do = %v after %d turns, want at most %d", err, waited, maxTurns)
+			}
+			return nil
+		})
+	}
+}

@@ -1,0 +1,87 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/scripts"
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/test/internal/servers"
+)
+
+// conformanceCommands are sent to the in-memory server and to real servers, in this order.
+var conformanceCommands = [][]any{
+	{"SET", "k", "mine", "NX", "PX", 60000},
+	{"SET", "k", "other", "NX", "PX", 60000},
+	{"EVAL", scripts.Acquire, 1, "k", "mine", 60000, 0, 0, 0},
+	{"EVAL", scripts.Acquire, 1, "k", "mine", 60000, 1, 0, 0},
+	{"EVAL", scripts.Extend, 1, "k", "mine", 90000},
+	{"EVAL", scripts.Extend, 1, "k", "other", 90000},
+	{"EVAL", scripts.Extend, 1, "k", "other", -1},
+	{"EVAL", scripts.Extend, 1, "k", "mine", -1},
+	{"EVAL", scripts.Acquire, 1, "k", "other", 60000, 0, 0, 0},
+	{"EVAL", scripts.Look, 1, "k", "mine"},
+	{"EVAL", scripts.Look, 1, "nothing", ""},
+	{"EVAL", scripts.Release, 1, "k", "other", "0"},
+	{"EVAL", scripts.Release, 1, "k", "mine", "0"},
+	{"EVAL", scripts.Release, 1, "k", "mine", "0"},
+	{"EVAL", scripts.Acquire, 1, "k", "mine", 60000, 0, 0, 0},
+	{"SCRIPT", "LOAD", scripts.Release},
+	{"EVALSHA", strings.Repeat("0", 40), 1, "k"},
+	{"PEXPIRE", "k", 0},
+	{"GET", "k"},
+	{"HSET", "hash", "a", "b"},
+	{"GET", "hash"},
+	{"EVAL", scripts.Release, 1, "hash", "mine", "0"},
+	{"ROLE"},
+	{"CLIENT", "KILL", "ID", 999999},
+	{"AUTH", "unasked"},
+	{"AUTH", "nobody", "x"},
+	{"SELECT", 16},
+}
+
+// The in-memory server, on which most tests of the library and of its users run, replies as real
+// servers do.
+func TestFakeredis_Conformance(t *testing.T) {
+	t.Parallel()
+	const node = "10.0.0.1:6379"
+	nodes := fakeredis.NewNet()
+	nodes.Start(t, node)
+	want := conformanceReplies(t, node, nodes.DialContext)
+	// Redis 6.0 words some errors differently.
+	kinds := slices.DeleteFunc(servers.All(), func(kind servers.Kind) bool { return kind.Name == servers.Redis60.Name })
+	onEachKind(t, kinds, func(t *testing.T, kind servers.Kind) {
+		server := servers.Start(t, kind, servers.Options{})
+		for i, got := range conformanceReplies(t, server.Addr, nil) {
+			if got != want[i] {
+				t.Errorf("%.60q = %s, but %s in memory", fmt.Sprint(conformanceCommands[i]...), got, want[i])
+			}
+		}
+	})
+}
+
+// conformanceReplies returns the replies of a server to conformanceCommands. It shortens an error
+// to its first sentence, without its position in a script.
+func conformanceReplies(
+	t *testing.T, addr string, dial func(ctx context.Context, network, addr string) (net.Conn, error),
+) []string {
+	t.Helper()
+	client := redis.NewClient(&redis.Options{Addr: addr, Dialer: dial, Protocol: 2, ClientName: "me"})
+	defer client.Close()
+	conn := client.Conn()
+	defer conn.Close()
+	var all []string
+	for _, command := range conformanceCommands {
+		answer, err := conn.Do(t.Context(), command...).Result()
+		sentence, _, _ := strings.Cut(fmt.Sprint(answer, " ", err), ".")
+		text, _, _ := strings.Cut(sentence, " script: ")
+		all = append(all, text)
+	}
+	return all
+}

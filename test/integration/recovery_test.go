@@ -1,0 +1,235 @@
+//go:build full
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/servers"
+)
+
+// An event is a routine change of the servers or of the network.
+type event struct {
+	name    string
+	options servers.Options
+	prepare func(*testing.T, topology) // optional; runs before the managers start
+	run     func(*testing.T, *scenario)
+}
+
+var events = []event{
+	{name: "restart", options: servers.Options{Durable: true}, run: func(t *testing.T, s *scenario) {
+		s.topology.master().Kill(t)
+		time.Sleep(downTime)
+		s.topology.master().Restart(t)
+	}},
+	{name: "failover", run: func(t *testing.T, s *scenario) { s.topology.failover(t, s.network) }},
+	{name: "scale-out", run: func(t *testing.T, s *scenario) {
+		s.topology.scaleOut(t, func() { s.checkRecovery(t.Context()) })
+	}},
+	{
+		name:    "scale-in",
+		prepare: func(t *testing.T, top topology) { top.scaleOut(t, func() {}) },
+		run:     func(t *testing.T, s *scenario) { s.topology.scaleIn(t) },
+	},
+	{name: "moved-name", run: func(t *testing.T, s *scenario) { s.topology.moveName(t, s.network) }},
+	{name: "silent-drop", run: func(_ *testing.T, s *scenario) { s.network.drop(dropSilently) }},
+	{name: "reset", run: func(_ *testing.T, s *scenario) { s.network.drop(dropWithReset) }},
+	{name: "paused-writes", run: func(t *testing.T, s *scenario) {
+		pauseWrites(t, s.topology.master(), longTTL)
+		s.checkReads(t.Context())
+		require.NoError(t, s.topology.master().Client.Do(t.Context(), "CLIENT", "UNPAUSE").Err())
+	}},
+}
+
+// Every kind of node recovers from every routine event, under load and with the default timeouts:
+//
+//   - A new manager can acquire a lock, and so can a running one.
+//   - A manager uses few of the application's connections.
+//   - A renewed lock survives.
+//   - No lock has two holders.
+//
+// The tests of package redlock bound, in fake time, how long a recovery takes.
+func TestRecovery(t *testing.T) {
+	t.Parallel()
+	for _, top := range []struct {
+		name    string
+		start   func(*testing.T, servers.Kind, servers.Options) topology
+		onRedis []string // the events that run on Redis; the others run on Valkey
+	}{
+		{"cluster", startShardSet, []string{"scale-in", "reset", "paused-writes"}},
+		{"sentinel", startSentinelSet, []string{"restart", "failover", "scale-out", "silent-drop"}},
+		{"single", startReplicaSet, []string{"scale-in", "moved-name", "reset", "paused-writes"}},
+	} {
+		for _, e := range events {
+			kind := servers.Valkey9
+			if slices.Contains(top.onRedis, e.name) {
+				kind = servers.Redis80
+			}
+			t.Run(top.name+"/"+e.name+"/"+kind.Name, func(t *testing.T) {
+				t.Parallel()
+				runScenario(t, top.start(t, kind, e.options), e)
+			})
+		}
+	}
+}
+
+// A scenario is all kinds of node of one topology, running at once.
+type scenario struct {
+	topology   topology
+	network    *network
+	fleets     []*fleet
+	contention contention
+}
+
+// A fleet is the services of one kind. The idle one only renews its lock, so it sees no redirect
+// or error until the event is complete.
+type fleet struct {
+	kind       nodeKind
+	busy, idle *service
+}
+
+func (f *fleet) services() []*service { return []*service{f.busy, f.idle} }
+
+func runScenario(t *testing.T, top topology, e event) {
+	if e.prepare != nil {
+		e.prepare(t, top)
+	}
+	s := startScenario(t, top)
+	defer s.close()
+	stopLoad := s.startLoad(t.Context())
+	defer stopLoad()
+	s.awaitContention(t)
+	time.Sleep(leadTime)
+
+	e.run(t, s)
+	leases := map[*service]time.Time{}
+	for _, f := range s.fleets {
+		for _, p := range f.services() {
+			leases[p] = p.held.Until()
+		}
+	}
+	s.checkRecovery(t.Context())
+	s.awaitContention(t)
+	for p, until := range leases {
+		if err := p.awaitRenewal(t.Context(), until); err != nil {
+			p.failf("the lock was not renewed: %v", err)
+		}
+	}
+	stopLoad()
+	for _, f := range s.fleets {
+		for _, p := range f.services() {
+			t.Run(p.name, func(t *testing.T) {
+				if inUse := p.meter.peakInUse(); p.client != nil && len(inUse) > maxInUse {
+					t.Errorf("%d connections were in use, for %q; want at most %d", len(inUse), inUse, maxInUse)
+				}
+				for _, failure := range slices.Compact(p.failures) {
+					t.Error(failure)
+				}
+			})
+		}
+	}
+}
+
+func startScenario(t *testing.T, top topology) *scenario {
+	s := &scenario{topology: top, network: new(network)}
+	for _, kind := range top.kinds() {
+		s.fleets = append(s.fleets, &fleet{
+			kind: kind,
+			busy: startService(t, kind.name+"/busy", kind, s.network),
+			idle: startService(t, kind.name+"/idle", kind, s.network),
+		})
+	}
+	return s
+}
+
+// close closes all managers at once, before the servers that the event has added stop.
+func (s *scenario) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	var closing sync.WaitGroup
+	for _, f := range s.fleets {
+		for _, p := range f.services() {
+			closing.Go(func() { p.manager.Close(ctx) })
+		}
+	}
+	closing.Wait()
+}
+
+// startLoad puts the busy services to work until stop is called.
+func (s *scenario) startLoad(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+
+	var load sync.WaitGroup
+	for _, f := range s.fleets {
+		load.Go(func() { f.busy.work(ctx, &s.contention) })
+	}
+	return func() {
+		cancel()
+		load.Wait()
+	}
+}
+
+// checkRecovery checks, for each kind, that the running managers can acquire a lock once a new one can.
+func (s *scenario) checkRecovery(ctx context.Context) {
+	var checks sync.WaitGroup
+	for _, f := range s.fleets {
+		checks.Go(func() {
+			err := awaitNewManager(ctx, f.kind, s.network)
+
+			for _, p := range f.services() {
+				if err != nil {
+					p.failf("not even a new manager can lock: %v", err)
+					continue
+				}
+				checks.Go(func() {
+					if err := p.awaitLock(ctx); err != nil {
+						p.failf("a new manager can lock, but this one cannot: %v", err)
+					}
+				})
+			}
+		})
+	}
+	checks.Wait()
+}
+
+// checkReads checks that the application can read through each of its clients.
+func (s *scenario) checkReads(ctx context.Context) {
+	var readers sync.WaitGroup
+	for _, f := range s.fleets {
+		if f.busy.client != nil {
+			readers.Go(func() { f.busy.read(ctx) })
+		}
+	}
+
+	readers.Wait()
+}
+
+// maxInUse is how many connections of the application's client a manager may occupy on one server,
+// apart from Pub/Sub.
+const maxInUse = 5
+
+// The durations of a scenario.
+const (
+	renewInterval = 3 * time.Second // about that of the default TTL
+	leadTime      = 2 * time.Second // before the event, so that it meets the first renewal
+	downTime      = time.Second     // of a server that restarts
+	pauseTime     = 3 * time.Second // of writes, at least
+)
+
+// awaitContention returns when the contended lock has been acquired again.
+func (s *scenario) awaitContention(t *testing.T) {
+	t.Helper()
+	before := s.contention.turns.Load()
+	require.Eventually(t, func() error {
+		if s.contention.turns.Load() == before {
+			return errors.New("nobody acquires the contended lock")
+		}
+		return nil
+	})
+}
