@@ -12,7 +12,7 @@ import (
 	"sync"
 )
 
-// reports is a service that others protect with their lock: they pass its fence on.
+// reports is a service that others protect with their lock: they send its fencing token.
 type reports struct {
 	mu    sync.Mutex
 	text  string // guarded by mu, as is fence
@@ -23,10 +23,10 @@ func (s *reports) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fence, err := strconv.ParseUint(r.Header.Get("Fence"), 10, 64)
 	text, readErr := io.ReadAll(r.Body)
 	if err != nil || readErr != nil {
-		http.Error(w, "the header Fence must hold the number of your lock", http.StatusBadRequest)
+		http.Error(w, "the header Fence must contain a fencing token", http.StatusBadRequest)
 		return
 	}
-	s.mu.Lock() // over the look and the write
+	s.mu.Lock() // the check and the write must be atomic
 	defer s.mu.Unlock()
 	if fence < s.fence {
 		http.Error(w, "somebody else has had the lock since", http.StatusPreconditionFailed)
@@ -41,18 +41,18 @@ func put(ctx context.Context, url, text string, fence uint64) (status string) {
 		log.Fatal(err)
 	}
 	r.Header.Set("Fence", strconv.FormatUint(fence, 10))
-	answer, err := http.DefaultClient.Do(r)
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		log.Fatal(err)
 	}
-	_ = answer.Body.Close()
-	return answer.Status
+	_ = response.Body.Close()
+	return response.Status
 }
 
 func Example_http() {
 	service := httptest.NewServer(new(reports))
 	defer service.Close()
-	first, second := two("june")
+	first, second := twoHolders("june")
 	fmt.Println("second:", put(ctx, service.URL, "all of it", second.Fence()))
 	fmt.Println("first:", put(ctx, service.URL, "a half", first.Fence()))
 	// Output:

@@ -13,9 +13,13 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
@@ -34,6 +38,7 @@ var (
 // REDLOCK_TEST_REQUIRE is set.
 func TestMain(m *testing.M) {
 	flag.Parse()
+	logging.Disable()
 	status, err := run(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -47,35 +52,67 @@ func run(m *testing.M) (status int, err error) {
 		return 1, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
+	addrs, err := freeAddrs(3)
+	if err != nil {
+		return 1, err
+	}
+	redisAddr, postgresAddr, s3Addr = addrs[0], addrs[1], addrs[2]
 	maySkip := os.Getenv("REDLOCK_TEST_REQUIRE") == ""
+	var starting sync.WaitGroup
 	for _, server := range servers {
-		stop, err := server.start()
-		if maySkip && errors.Is(err, exec.ErrNotFound) {
-			server.missing = err
-			if err := exclude(server.examples); err != nil {
-				return 1, err
-			}
-			continue
+		starting.Go(func() { server.stop, server.err = server.start() })
+	}
+	starting.Wait()
+	for _, server := range servers {
+		switch {
+		case server.err == nil:
+			defer server.stop()
+		case maySkip && errors.Is(server.err, exec.ErrNotFound):
+			err = errors.Join(err, exclude(server.examples))
+		default:
+			err = errors.Join(err, server.err)
 		}
-		if err != nil {
-			return 1, err
-		}
-		defer stop()
+	}
+	if err != nil {
+		return 1, err
 	}
 	return m.Run(), nil
 }
 
-// free is a loopback address that nobody listens at.
-func free() (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
+// freeAddrs returns n different loopback addresses that are not in use.
+func freeAddrs(n int) ([]string, error) {
+	var addrs []string
+	for range n {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		addrs = append(addrs, l.Addr().String())
 	}
-	return l.Addr().String(), l.Close()
+	return addrs, nil
 }
 
-// serve runs a server until it is stopped, and returns when it can be reached.
-func serve(addr string, as *syscall.SysProcAttr, program string, args ...string) (stop func(), err error) {
+// dial returns an error unless addr accepts connections.
+func dial(addr string) error {
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// logInToPostgres returns an error unless PostgreSQL accepts a session. It accepts connections earlier.
+func logInToPostgres() error {
+	db, err := pgx.Connect(ctx, "postgres://test@"+postgresAddr+"/postgres")
+	if err != nil {
+		return err
+	}
+	return db.Close(ctx)
+}
+
+// serve starts a server, and returns when ready succeeds.
+func serve(ready func() error, as *syscall.SysProcAttr, program string, args ...string) (stop func(), err error) {
 	server := exec.Command(program, args...)
 	server.Dir, server.SysProcAttr = dir, as
 	output, err := os.Create(filepath.Join(dir, filepath.Base(program)+".log"))
@@ -90,19 +127,18 @@ func serve(addr string, as *syscall.SysProcAttr, program string, args ...string)
 		_ = server.Process.Signal(syscall.SIGINT)
 		_ = server.Wait()
 	}
-	begun := time.Now()
+	deadline := time.Now().Add(time.Minute)
 	for range time.Tick(20 * time.Millisecond) {
-		conn, err := net.Dial("tcp", addr)
-		if err == nil {
-			return stop, conn.Close()
+		if err = ready(); err == nil {
+			return stop, nil
 		}
-		if time.Since(begun) > time.Minute {
+		if time.Now().After(deadline) {
 			break
 		}
 	}
 	stop()
-	text, err := os.ReadFile(output.Name())
-	return nil, fmt.Errorf("%s does not answer: %w\n%s", program, err, text)
+	text, readErr := os.ReadFile(output.Name())
+	return nil, fmt.Errorf("%s is not ready: %w\n%s", program, errors.Join(err, readErr), text)
 }
 
 func startRedis() (stop func(), err error) {
@@ -110,19 +146,14 @@ func startRedis() (stop func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	if redisAddr, err = free(); err != nil {
-		return nil, err
-	}
 	_, port, _ := strings.Cut(redisAddr, ":")
-	return serve(redisAddr, nil, program, "--port", port, "--bind", "127.0.0.1", "--save", "")
+	ready := func() error { return dial(redisAddr) }
+	return serve(ready, nil, program, "--port", port, "--bind", "127.0.0.1", "--save", "")
 }
 
 func startPostgres() (stop func(), err error) {
 	bin, err := findPostgres()
 	if err != nil {
-		return nil, err
-	}
-	if postgresAddr, err = free(); err != nil {
 		return nil, err
 	}
 	_, port, _ := strings.Cut(postgresAddr, ":")
@@ -149,14 +180,11 @@ func startPostgres() (stop func(), err error) {
 	if text, err := initdb.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("initdb: %w\n%s", err, text)
 	}
-	return serve(postgresAddr, as, filepath.Join(bin, "postgres"),
+	return serve(logInToPostgres, as, filepath.Join(bin, "postgres"),
 		"-D", data, "-h", "127.0.0.1", "-p", port, "-k", "", "-F")
 }
 
 func startS3() (stop func(), err error) {
-	if s3Addr, err = free(); err != nil {
-		return nil, err
-	}
 	program, err := exec.Command("go", "tool", "-n", "versitygw").Output()
 	if err != nil {
 		return nil, fmt.Errorf("building the S3 server: %w", err)
@@ -165,13 +193,14 @@ func startS3() (stop func(), err error) {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return nil, err
 	}
-	return serve(s3Addr, nil, strings.TrimSpace(string(program)),
+	ready := func() error { return dial(s3Addr) }
+	return serve(ready, nil, strings.TrimSpace(string(program)),
 		"--port", s3Addr, "--access", "test", "--secret", "secret", "posix", data)
 }
 
-// two are two holders of one resource, one after the other. The first one does not know
-// yet that its time is over.
-func two(resource string) (first, second *redlock.Lock) {
+// twoHolders returns two successive holders of one resource. The lock of the first has expired on
+// the nodes, but its holder does not know that yet.
+func twoHolders(resource string) (first, second *redlock.Lock) {
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
@@ -180,7 +209,7 @@ func two(resource string) (first, second *redlock.Lock) {
 		log.Fatal(err)
 	}
 	q.Advance(time.Minute)
-	other, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second})
+	other, err := redlock.New(redlock.Config{Nodes: q.Nodes(), TTL: time.Hour, NodeTimeout: time.Minute})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -30,7 +30,7 @@ func Example_postgresRow() {
 		INSERT INTO reports VALUES ('june', 'nothing yet')`); err != nil {
 		log.Fatal(err)
 	}
-	first, second := two("june")
+	first, second := twoHolders("june")
 	fmt.Println("second:", saveReport(ctx, db, "june", "all of it", second.Fence()))
 	fmt.Println("first:", saveReport(ctx, db, "june", "a half", first.Fence()))
 	// Output:
@@ -74,7 +74,7 @@ func Example_postgresJob() {
 			return err
 		}
 	}
-	first, second := two("import")
+	first, second := twoHolders("import")
 	fmt.Println("second:", inJob(ctx, db, "import", second.Fence(), replace(20)))
 	fmt.Println("first:", inJob(ctx, db, "import", first.Fence(), replace(10)))
 	var least, most int

@@ -18,7 +18,7 @@ return redis.call('HSET', KEYS[1], 'text', ARGV[1], 'fence', ARGV[2])`)
 func Example_redis() {
 	db := redis.NewClient(&redis.Options{Addr: redisAddr})
 	defer func() { _ = db.Close() }()
-	first, second := two("june")
+	first, second := twoHolders("june")
 	if err := save.Run(ctx, db, []string{"report:june"}, "all of it", second.Fence()).Err(); err != nil {
 		log.Fatal(err)
 	}

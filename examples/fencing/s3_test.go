@@ -14,9 +14,9 @@ import (
 	"github.com/aws/smithy-go"
 )
 
-// putObject replaces an object that no later holder has written. The fence stands in the
-// object's metadata; If-Match has the store refuse the write if the object is not the
-// one any more whose fence was looked at.
+// putObject replaces an object that no later holder has written. The fencing token is in the
+// object's metadata. With If-Match, the store rejects the write if the object has changed
+// since its token was read.
 func putObject(ctx context.Context, store *s3.Client, bucket, key string, text []byte, fence uint64) error {
 	head, err := store.HeadObject(ctx, &s3.HeadObjectInput{Bucket: &bucket, Key: &key})
 	if err != nil {
@@ -31,7 +31,7 @@ func putObject(ctx context.Context, store *s3.Client, bucket, key string, text [
 	})
 	var refused smithy.APIError
 	if errors.As(err, &refused) && refused.ErrorCode() == "PreconditionFailed" {
-		return putObject(ctx, store, bucket, key, text, fence) // look again: it may have been an earlier holder
+		return putObject(ctx, store, bucket, key, text, fence) // retry: the writer may have been an earlier holder
 	}
 	return err
 }
@@ -49,7 +49,7 @@ func Example_s3() {
 	if _, err := store.PutObject(ctx, empty); err != nil {
 		log.Fatal(err)
 	}
-	first, second := two("june")
+	first, second := twoHolders("june")
 	fmt.Println("second:", putObject(ctx, store, bucket, key, []byte("all of it"), second.Fence()))
 	fmt.Println("first:", putObject(ctx, store, bucket, key, []byte("a half"), first.Fence()))
 	// Output:

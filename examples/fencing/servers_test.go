@@ -2,15 +2,16 @@ package fencing
 
 import (
 	"flag"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// unpackedDir is where `make fencing` unpacks the servers that are not installed.
+// unpackedDir is where `make test-all` unpacks the servers that are not installed.
 const unpackedDir = "../../.bin/servers"
 
 // servers lists the servers that TestMain starts and the examples that use them.
@@ -18,7 +19,10 @@ var servers = []*struct {
 	start    func() (stop func(), err error)
 	addr     *string
 	examples []string
-	missing  error // set if the server's program was not found
+
+	// The results of start.
+	stop func()
+	err  error
 }{
 	{start: startRedis, addr: &redisAddr, examples: []string{"Example_redis"}},
 	{start: startPostgres, addr: &postgresAddr, examples: []string{"Example_postgresRow", "Example_postgresJob"}},
@@ -27,18 +31,14 @@ var servers = []*struct {
 
 // Each example has a running server or is reported as skipped. An example cannot skip
 // itself, so its subtest here does.
-func TestServers(t *testing.T) {
+func TestServers_Running(t *testing.T) {
 	for _, server := range servers {
 		for _, example := range server.examples {
 			t.Run(example, func(t *testing.T) {
-				if server.missing != nil {
-					t.Skip(server.missing)
+				if server.err != nil {
+					t.Skip(server.err)
 				}
-				conn, err := net.Dial("tcp", *server.addr)
-				if err != nil {
-					t.Fatal(err)
-				}
-				_ = conn.Close()
+				require.NoError(t, dial(*server.addr))
 			})
 		}
 	}

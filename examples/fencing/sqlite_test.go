@@ -29,7 +29,7 @@ func Example_sqlite() {
 		}
 		return errLate
 	}
-	first, second := two("june")
+	first, second := twoHolders("june")
 	fmt.Println("second:", save("all of it", second.Fence()))
 	fmt.Println("first:", save("a half", first.Fence()))
 	// Output:
