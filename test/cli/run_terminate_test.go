@@ -78,6 +78,7 @@ func TestRun_DrainTooSlow(t *testing.T) {
 	if out := p.wait(143, "redlock: killed "); strings.Contains(out, "sent SIGTERM") {
 		t.Errorf("SIGTERM was repeated:\n%s", out)
 	}
+	b.requireKeys(0)
 }
 
 // A filter that outlives the command finishes its output under the lock.

@@ -78,6 +78,7 @@ func TestRun_Fence(t *testing.T) {
 			t.Fatalf("fence %q after %d", out, last)
 		}
 		last = fence
+		b.requireKeys(0)
 	}
 	b.run("redlock run --fence job -- redlock run inner -- sh -c 'echo ${REDLOCK_FENCE-unset}'", 0, "unset")
 }

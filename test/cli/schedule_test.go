@@ -44,6 +44,7 @@ func TestSchedule_Identity(t *testing.T) {
 }
 
 // A late trigger counts for its own period, and neither repeats it nor cancels the next.
+// A run releases its lock.
 func TestSchedule_LateTrigger(t *testing.T) {
 	b := newBed(t, 1)
 	hour := time.Now().Truncate(time.Hour)
@@ -53,6 +54,7 @@ func TestSchedule_LateTrigger(t *testing.T) {
 	b.run(at(-time.Hour), 0, "ran")
 	b.run(at(-time.Minute), 9)
 	b.run(at(0), 0, "ran")
+	b.requireKeys(0)
 	b.run(at(-200*time.Hour), 78, "--at", "retention")
 }
 
@@ -99,6 +101,7 @@ func TestSchedule_ShorterPeriod(t *testing.T) {
 	b := newBed(t, 1)
 	b.run("redlock run --once 24h job -- echo daily", 0, "daily")
 	b.run("redlock run --once 1h job -- echo often", 0, "often")
+	b.requireKeys(0)
 	b.run("redlock run --once 1h -E 9 job -- true", 9)
 }
 

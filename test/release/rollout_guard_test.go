@@ -94,7 +94,9 @@ func TestRollout_GuardLimitsTTL(t *testing.T) {
 	bothWays(t, guardVersions, func(t *testing.T, first, second string) {
 		_, nodes := startNodes(t)
 		start(t, first, "-guard=1m", "job", nodes).expect("admit", "ok")
-		if got := start(t, second, "-guard=2h", "job", nodes).call("try"); !strings.HasPrefix(got, "no quorum") {
+		start(t, second, "-guard=1m", "within the limit", nodes).acquire()
+		got := start(t, second, "-guard=2h", "job", nodes).call("try")
+		if !strings.HasPrefix(got, "no quorum") {
 			t.Errorf("try = %q, want no quorum", got)
 		}
 	})
