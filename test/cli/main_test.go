@@ -3,7 +3,7 @@
 // Package cli_test runs the redlock command as a process against real servers. A test belongs here
 // if it is about what a shell user sees: arguments, output, exit status, signals and terminals.
 //
-// The tests of scale, and those that wait for a lock to expire or need a PID namespace, have the
+// The comparison with flock(1), the tests of scale, and those that watch a lock expire have the
 // build tag "full".
 package cli_test
 
