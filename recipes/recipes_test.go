@@ -63,7 +63,7 @@ func TestRecipes_Settings(t *testing.T) {
 	})
 }
 
-// A looping caller starves neither a waiter of its own process nor one that is farther from the nodes.
+// A looping caller does not keep passing a waiter of its own process, or one that is farther from the nodes.
 func TestRecipes_NoStarvation(t *testing.T) {
 	all := map[string]recipe{"Election": asLeader, "Group": inGroup, "Semaphore": withPermit}
 	simulateEach(t, all, func(t *testing.T, n *network, run recipe) {
@@ -81,7 +81,7 @@ func TestRecipes_NoStarvation(t *testing.T) {
 		for _, waiter := range []*redlock.Manager{far.m, near, far.m} {
 			sleep(250 * time.Millisecond)
 			served := false
-			require.NoError(t, run(timeout(t, 2*time.Second), waiter, func(context.Context, *redlock.Lock) error {
+			require.NoError(t, run(timeout(t, 500*time.Millisecond), waiter, func(context.Context, *redlock.Lock) error {
 				served = true
 				return nil
 			}))
