@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // Every published module installs from a git URL and compiles, with and without tags.
 func TestInstall(t *testing.T) {
 	t.Parallel()
-	requireHistory(t)
+	versions.RequireHistory(t)
 	dirs := strings.Fields(shell{t: t, dir: root}.run("make", "-s", "--no-print-directory", "published"))
 	if len(dirs) < 2 {
 		t.Fatalf("published modules = %q, want the root module and nested ones", dirs)
@@ -98,8 +99,9 @@ func install(repo shell, dir string, existing ...string) string {
 func build(project shell, pkg string) {
 	t := project.t
 	t.Helper()
-	copies, err := stableDir("install")
+	copies, err := filepath.Abs(filepath.Join(root, ".bin", "install"))
 	require.NoError(t, err)
+	require.NoError(t, os.RemoveAll(copies))
 	defer os.RemoveAll(copies)
 	modules := project.run("go", "list", "-m", "-f", "{{.Path}}={{.Dir}}", rootModule+"/...")
 	for line := range strings.SplitSeq(modules, "\n") {

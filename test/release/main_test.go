@@ -8,10 +8,7 @@
 package release_test
 
 import (
-	"errors"
 	"log"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/redis/go-redis/v9/logging"
@@ -25,20 +22,7 @@ const root = "../.."
 func TestMain(m *testing.M) {
 	logging.Disable()
 	m.Run()
-	if err := errors.Join(servers.Close(), removePrograms()); err != nil {
+	if err := servers.Close(); err != nil {
 		log.Fatal(err)
 	}
-}
-
-// stableDir returns an empty directory that has the same path in every run. The build cache is
-// keyed by directory, so sources in a temporary one would be compiled again each time.
-func stableDir(name string) (string, error) {
-	dir, err := filepath.Abs(filepath.Join(root, ".bin", "release", name))
-	if err != nil {
-		return "", err
-	}
-	if err := os.RemoveAll(dir); err != nil {
-		return "", err
-	}
-	return dir, os.MkdirAll(dir, 0o700)
 }

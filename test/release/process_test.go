@@ -3,65 +3,20 @@ package release_test
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
-)
-
-// The versions of the library that package process is compiled with.
-const (
-	beforeFences = "216a9f72d391239c8e454deb288d229d8c710693"
-	withFences   = "1855f2108bbfd63449b1161357c352ebbf538dc9" // and with the restart guard
-	withRecipes  = "1fa0f1c989df9c3feebbcf7a6b132b756de16d99" // and with clusters
-	withQueue    = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
-	current      = "current" // the working tree
-)
-
-var (
-	programsMu sync.Mutex
-	programs   = make(map[string]string) // paths by version; guarded by programsMu
+	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
 // program returns the path of package process, compiled with a version of the library.
 func program(t *testing.T, version string) string {
 	t.Helper()
-	programsMu.Lock()
-	defer programsMu.Unlock()
-	if path, ok := programs[version]; ok {
-		return path
-	}
-	source, err := filepath.Abs("process/main.go")
-	require.NoError(t, err)
-	dir, err := stableDir(version)
-	require.NoError(t, err)
-	module := shell{t: t, dir: root}
-	if version != current {
-		requireHistory(t)
-		module.run("sh", "-c", `git archive "$0" | tar -x -C "$1"`, version, dir)
-		module = module.in(dir)
-	}
-	path := filepath.Join(dir, "process")
-	module.run("go", "build", "-ldflags=-s -w", "-o", path, source)
-	programs[version] = path
-	return path
-}
-
-// removePrograms removes the programs and their sources.
-func removePrograms() (err error) {
-	programsMu.Lock()
-	defer programsMu.Unlock()
-	for _, path := range programs {
-		err = errors.Join(err, os.RemoveAll(filepath.Dir(path)))
-	}
-	return err
+	return versions.Build(t, version, "process")
 }
 
 // A process is a running program. It replies to each command with one line.

@@ -9,10 +9,11 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
+	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
 // guardVersions are the first and the latest released version with fencing tokens and the restart guard.
-var guardVersions = []string{withFences, withQueue}
+var guardVersions = []string{versions.WithFences, versions.Previous()}
 
 // Fencing tokens increase as a lock alternates between versions, and Resume preserves them.
 func TestRollout_Fence(t *testing.T) {

@@ -8,19 +8,20 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
+	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
 // bothWays runs a test for each old version with its program and the current one, in both orders.
-func bothWays(t *testing.T, versions []string, test func(t *testing.T, first, second string)) {
+func bothWays(t *testing.T, old []string, test func(t *testing.T, first, second string)) {
 	t.Helper()
-	for _, version := range versions {
+	for _, version := range old {
 		t.Run(version[:7]+" first", func(t *testing.T) {
 			t.Parallel()
-			test(t, program(t, version), program(t, current))
+			test(t, program(t, version), program(t, versions.Current))
 		})
 		t.Run(version[:7]+" second", func(t *testing.T) {
 			t.Parallel()
-			test(t, program(t, current), program(t, version))
+			test(t, program(t, versions.Current), program(t, version))
 		})
 	}
 }
@@ -36,13 +37,11 @@ func TestRollout_ShareLocks(t *testing.T) {
 	t.Parallel()
 	_, nodes := startNodes(t)
 	common := []string{"", "-given", "-forever", "-given -forever"}
-	fenced := append([]string{"-fenced", "-fenced -given"}, common...)
-	for version, variants := range map[string][]string{
-		beforeFences: common,
-		withFences:   fenced,
-		withRecipes:  fenced,
-		withQueue:    fenced,
-	} {
+	for _, version := range versions.Since(versions.BeforeFences) {
+		variants := common
+		if version != versions.BeforeFences {
+			variants = append([]string{"-fenced", "-fenced -given"}, common...)
+		}
 		bothWays(t, []string{version}, func(t *testing.T, first, second string) {
 			for _, flags := range variants {
 				t.Run(flags, func(t *testing.T) {
@@ -58,11 +57,11 @@ func TestRollout_ShareLocks(t *testing.T) {
 func TestRollout_NoStarvation(t *testing.T) {
 	t.Parallel()
 	_, nodes := startNodes(t)
-	for _, version := range []string{beforeFences, withFences, withRecipes, withQueue} {
+	for _, version := range versions.Since(versions.BeforeFences) {
 		t.Run(version[:7], func(t *testing.T) {
 			args := []string{"-defaults", t.Name(), nodes}
 			var all []*process
-			for _, path := range slices.Repeat([]string{program(t, current), program(t, version)}, 3) {
+			for _, path := range slices.Repeat([]string{program(t, versions.Current), program(t, version)}, 3) {
 				all = append(all, start(t, path, args...))
 			}
 			for _, p := range all {
@@ -76,10 +75,11 @@ func TestRollout_NoStarvation(t *testing.T) {
 }
 
 // Clients with a hook that prefixes keys lock the same key in both versions. The version
-// withFences is left out because it bypasses hooks.
+// WithFences is left out because it bypasses hooks.
 func TestRollout_PrefixHook(t *testing.T) {
 	t.Parallel()
-	bothWays(t, []string{beforeFences, withQueue}, func(t *testing.T, first, second string) {
+	withHooks := append(versions.Since(versions.WithRecipes), versions.BeforeFences)
+	bothWays(t, withHooks, func(t *testing.T, first, second string) {
 		three, nodes := startNodes(t)
 		args := []string{"-hook=app:", "job", nodes}
 		holder, other := start(t, first, args...), start(t, second, args...)
@@ -96,8 +96,8 @@ func TestRollout_PrefixHook(t *testing.T) {
 func TestRollout_UnknownFence(t *testing.T) {
 	t.Parallel()
 	_, nodes := startNodes(t)
-	holder := start(t, program(t, current), "-fenced", "a", nodes)
-	old := start(t, program(t, beforeFences), "a", nodes)
+	holder := start(t, program(t, versions.Current), "-fenced", "a", nodes)
+	old := start(t, program(t, versions.BeforeFences), "a", nodes)
 	token := holder.acquire()
 	old.expect("try", "taken by "+token)
 	if reply := old.call("resume " + token); !strings.Contains(reply, "not held") {

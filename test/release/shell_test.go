@@ -80,11 +80,3 @@ func (s shell) run(program string, args ...string) string {
 	require.NoError(s.t, err)
 	return out
 }
-
-// requireHistory requires that the checkout has the earlier commits.
-func requireHistory(t *testing.T) {
-	t.Helper()
-	if (shell{t: t, dir: root}).run("git", "rev-parse", "--is-shallow-repository") != "false" {
-		t.Fatal("this test needs the full history: run git fetch --unshallow")
-	}
-}

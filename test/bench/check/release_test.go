@@ -34,7 +34,8 @@ func BenchmarkPreviousRelease(b *testing.B) {
 			for _, s := range servers.StartN(b, servers.Installed, c.nodes, servers.Options{}) {
 				args = append(args, s.Addr)
 			}
-			current, previous := startWorkload(b, versions.Current, args), startWorkload(b, versions.Previous, args)
+			current := startWorkload(b, versions.Current, args)
+			previous := startWorkload(b, versions.Previous(), args)
 			for range 15 { // each goes first equally often
 				current.takeTurn()
 				previous.takeTurn()

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -19,13 +20,27 @@ const (
 	WithFences   = "1855f2108bbfd63449b1161357c352ebbf538dc9" // and with the restart guard
 	WithRecipes  = "1fa0f1c989df9c3feebbcf7a6b132b756de16d99" // and with clusters
 	WithQueue    = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
-
-	// Previous is the latest release.
-	Previous = WithQueue
-
-	// Current is the working tree.
-	Current = "current"
 )
+
+// released lists them in order.
+var released = []string{BeforeFences, WithFences, WithRecipes, WithQueue}
+
+// Current is the version of the working tree.
+const Current = "current"
+
+// Since returns a release and all later ones.
+func Since(version string) []string { return slices.Clone(released[slices.Index(released, version):]) }
+
+// Previous returns the latest release.
+func Previous() string { return released[len(released)-1] }
+
+// RequireHistory requires that the checkout has the earlier commits.
+func RequireHistory(tb testing.TB) {
+	tb.Helper()
+	if run(tb, ".", "git", "rev-parse", "--is-shallow-repository") == "true" {
+		tb.Fatal("this test needs the full history: run git fetch --unshallow")
+	}
+}
 
 var (
 	mu    sync.Mutex
@@ -61,9 +76,7 @@ func Build(tb testing.TB, version, dir string) string {
 // extract writes the files of a commit into dir.
 func extract(tb testing.TB, root, commit, dir string) {
 	tb.Helper()
-	if run(tb, root, "git", "rev-parse", "--is-shallow-repository") == "true" {
-		tb.Fatal("earlier versions need the full history; run git fetch --unshallow")
-	}
+	RequireHistory(tb)
 	require.NoError(tb, os.MkdirAll(dir, 0o700))
 	run(tb, root, "sh", "-c", `git archive "$0" | tar -x -C "$1"`, commit, dir)
 }
