@@ -15,93 +15,88 @@ NESTED := $(filter-out .,$(PUBLISHED))
 # The commit of the root module that `make pin` writes into the other modules.
 COMMIT = $(shell git merge-base HEAD main)
 
-# The results of the tests, for the counts at the end.
+# counts runs go test, and keeps the results for the sum in the last line.
 RESULTS := $(BIN)/results
 COUNTS = COUNTS=$(RESULTS) $(BIN)/counts
+GO_TEST = $(GO) test -json -count=1 -shuffle=on
 
-# The race detector needs a C compiler.
-RACE = $(shell [ "$$($(GO) env CGO_ENABLED)" = 1 ] && command -v $$($(GO) env CC) >/dev/null && echo -race)
+# Tests on real servers mostly wait, so more of them run at once than there are cores.
+ON_SERVERS = -parallel=8 -timeout=30m
 
-# A failed download is not an error: the tests count what they skip.
-UNPACK = scripts/servers.sh $(1) || echo "Tests will be skipped if their server is not installed."
+# $(call suites,TARGET...) makes every target, even after a failure, and then prints the sum.
+suites = rm -f $(RESULTS); $(MAKE) --no-print-directory -k -j1 $(1); status=$$?; $(COUNTS) total && exit $$status
 
-SUBMAKE = $(MAKE) --no-print-directory
-
-.PHONY: help test unit nested otel fencing simulate integration images lint vuln fuzz bench bench-check controls cross clean counts
-.PHONY: newest bench-matrix pin tidy release published servers redis postgresql cli
-
-help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-12s %s\n", $$1, $$2 }' Makefile
-
-test: ## Run every test that this machine can run
-	@mkdir -p $(BIN) && rm -f $(RESULTS)
-	@status=0; \
-	$(SUBMAKE) unit || status=1; \
-	$(SUBMAKE) nested || status=1; \
-	$(SUBMAKE) fencing || status=1; \
-	$(SUBMAKE) integration || status=1; \
-	$(COUNTS) total || status=1; \
-	exit $$status
-
-unit: counts ## Run the tests of the library itself, which need no server
-	@[ -n "$(RACE)" ] || echo "There is no C compiler here: the tests run without -race."
-	@$(COUNTS) run redlock $(GO) test -json -count=1 -shuffle=on $(RACE) ./...
-	@# The race detector shortens these scenarios.
-	@$(COUNTS) run redlock/recipes $(GO) test -json -count=1 -run '^TestOnce|^TestJob_EveryPeriod' ./recipes
-
-nested: counts ## Run the tests of the published nested modules
-	@status=0; \
-	for module in $(NESTED); do \
-		(cd $$module && $(COUNTS) run redlock/$$module \
-			$(GO) test -json -count=1 -shuffle=on $(RACE) ./...) || status=1; \
+# $(call test_modules,MODULE...,FLAGS) runs all tests of each module.
+test_modules = status=0; \
+	for module in $(1); do \
+		(cd $$module && $(COUNTS) run "module $$module" $(GO_TEST) $(2) ./...) || status=1; \
 	done; \
 	exit $$status
 
-otel: ## Run the tests of otelredlock, which need no server
-	@$(SUBMAKE) nested NESTED=otelredlock
+.PHONY: help unit test test-all suite-unit suite-main suite-race suite-full suite-fencing counts newest simulate
+.PHONY: servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
+.PHONY: bench bench-matrix bench-contention bench-deployments bench-recipes bench-check
 
-fencing: counts redis postgresql ## Run the examples of resources that check a fence, on real servers
-	@cd examples/fencing && $(COUNTS) run redlock/examples/fencing $(GO) test -json -count=1 ./...
+help: ## List the targets
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
 
-cli: counts redis ## Run the redlock command against real servers (part of integration)
-	@cd test && $(COUNTS) run redlock/test/cli $(GO) test -json -count=1 -parallel=8 ./cli
+unit: counts ## Test the published modules, without servers
+	@$(call suites,suite-unit)
+
+test: counts ## Run unit, and the main tests on one real Redis
+	@$(call suites,suite-unit suite-main)
+
+test-all: counts ## Run every test, with the race detector and on every supported server
+	@$(call suites,suite-race suite-full suite-fencing)
+
+suite-unit: counts
+	@$(call test_modules,$(PUBLISHED))
+
+suite-main: counts redis
+	@cd test && $(COUNTS) run "module test" $(GO_TEST) $(ON_SERVERS) ./integration ./cli
+
+# A thousand periods would take minutes with the race detector.
+suite-race: counts
+	@$(call test_modules,$(PUBLISHED),-race)
+	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$' ./recipes -periods 1000
+
+suite-full: counts servers
+	@$(call test_modules,test,-race -tags full $(ON_SERVERS))
+
+# The S3 server is compiled first, so that this does not count against the timeout of the tests.
+suite-fencing: counts redis postgresql
+	@$(GO) -C examples/fencing tool -n versitygw >/dev/null
+	@$(call test_modules,examples/fencing,-race)
 
 # The other targets use the minimum version, which go.mod requires.
 newest: servers ## Run the tests of the transports with the newest go-redis
 	@for module in . test; do \
 		cp $$module/go.mod $(BIN)/newest.mod && cp $$module/go.sum $(BIN)/newest.sum && \
 		$(GO) -C $$module get -modfile $(BIN)/newest.mod github.com/redis/go-redis/v9@latest && \
-		$(GO) -C $$module test -modfile $(BIN)/newest.mod -mod=mod -count=1 -parallel=8 \
-			$$([ $$module = . ] && echo ./... || echo ./nodes) || exit 1; \
+		$(GO) -C $$module test -modfile $(BIN)/newest.mod -mod=mod -count=1 -tags full $(ON_SERVERS) \
+			$$([ $$module = . ] && echo ./... || echo ./integration) || exit 1; \
 	done
 
 SIMULATE ?= 2m
 
 simulate: ## Run the simulations in fake time, with random seeds for SIMULATE=2m
-	$(GO) test -count=1 -run '^(TestTwentyManagersAtOnce|TestTheFirstHolderKnows|TestOfManagers)' ./redlock -rounds 500
+	$(GO) test -count=1 -run '^(TestTryLock_OneWinner|TestRenew_LossBeforeNextHolder|TestWait_SimultaneousManagers)$$' ./redlock -rounds 500
 	$(GO) test -count=1 -timeout 0 -run '^TestSimulation(_Progress|_Revival)?$$' ./redlock -sim.seed 0 -sim.duration $(SIMULATE)
 
-# Eight at once: with twelve, two cores are too busy for a connection in time.
-integration: counts servers ## Run the tests of the test module, most of them on real servers
-	@cd test && $(COUNTS) run redlock/test \
-		$(GO) test -json -count=1 -shuffle=on -timeout=30m -p=1 -parallel=8 $(RACE) ./...
-
 servers: redis ## Get every supported server: as an image, or else unpacked under .bin
-	@scripts/images.sh --pull || $(call UNPACK,redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9)
+	@scripts/images.sh --pull || scripts/servers.sh redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9
 
-redis: ## Unpack Redis under .bin unless it is installed
-	@command -v redis-server >/dev/null || $(call UNPACK,redis-8.0)
+redis: ## Unpack Redis under .bin unless version 7 or newer is installed
+	@redis-server --version 2>/dev/null | grep -Eq ' v=([7-9]|[1-9][0-9])\.' || scripts/servers.sh redis-8.0 || \
+		{ echo "Install redis-server 7.0 or newer, or run make unit, which needs no server."; exit 1; }
 
 postgresql: ## Unpack PostgreSQL under .bin unless it is installed
 	@command -v postgres >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || \
-		$(call UNPACK,postgresql)
-
-images: ## Pull the servers' images, or build them from Debian packages
-	@scripts/images.sh --pull
+		scripts/servers.sh postgresql
 
 lint: $(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities
 	@status=0; \
-	unformatted=$$(gofmt -l .); \
+	unformatted=$$(gofmt -l */); \
 	[ -z "$$unformatted" ] || { echo "not gofmt-ed: $$unformatted"; status=1; }; \
 	GO=$(GO) scripts/modules.sh check $(MODULES) || status=1; \
 	for module in $(MODULES); do \
@@ -136,7 +131,7 @@ vuln: ## Look for known vulnerabilities in what users import
 	esac
 
 fuzz: ## Run each fuzz target for FUZZTIME (10s)
-	@grep -roE --include='*_test.go' '^func Fuzz[A-Za-z]+' . | sed 's|/[^/]*:func | |' | \
+	@grep -roE --include='*_test.go' --exclude-dir=.bin '^func Fuzz[A-Za-z_]+' . | sed 's|/[^/]*:func | |' | \
 	while read -r package target; do \
 		$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $$package </dev/null || exit 1; \
 	done
@@ -147,7 +142,6 @@ bench: ## Measure beside other libraries, and write docs/benchmarks.md
 bench-matrix: ## Compare default settings on distant servers, and write that section of docs/benchmarks.md
 	cd test && $(GO) test -v -run '^$$' -bench Matrix -benchtime 1x ./bench/report
 
-.PHONY: bench-contention bench-deployments bench-recipes
 bench-contention: ## Measure many managers on one lock or semaphore, and write that section
 	cd test && $(GO) test -run '^$$' -bench Contention -benchtime 1x -timeout 30m ./bench/report
 
@@ -157,10 +151,10 @@ bench-deployments: ## Measure a user's client, a cluster and the restart guard, 
 bench-recipes: ## Measure a change of leader and a group of locks, and write that section
 	cd test && $(GO) test -run '^$$' -bench Recipes -benchtime 1x ./bench/report
 
-bench-check: ## Compare with other libraries and fail where a bound is missed
-	cd test && $(GO) test -run '^$$' -bench Bounds -benchtime 1x -timeout 20m ./bench/check
+bench-check: redis ## Check the README's speedups, and compare with the previous release
+	cd test && $(GO) test -run '^$$' -bench . -benchtime 1x ./bench/check
 
-controls: ## Take each safety rule out and see that its test fails
+controls: ## Break the library in known ways, and check that the tests fail
 	test/controls/run.sh
 
 cross: ## Build what users import for every system that it supports
@@ -177,7 +171,7 @@ clean: ## Remove containers of killed test runs, and the tools and servers in .b
 	[ -z "$$containers" ] || docker rm -f $$containers
 	rm -rf $(BIN)
 
-counts: ## Build what counts the results of the tests
+counts:
 	@cd test && $(GO) build -o $(BIN)/counts ./internal/counts
 
 # Optimising the linters takes longer than they run.

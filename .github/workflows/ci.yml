@@ -35,8 +35,6 @@ jobs:
       - run: make lint
       - run: make unit
         if: ${{ !cancelled() }}
-      - run: make nested
-        if: ${{ !cancelled() }}
       - run: make fuzz
         if: ${{ !cancelled() }}
       - run: make simulate
@@ -44,7 +42,7 @@ jobs:
       - run: make cross
         if: ${{ !cancelled() }}
       # The servers run in Docker, which macOS runners have not.
-      - run: make integration
+      - run: make test-all
         if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make newest
         if: ${{ !cancelled() && runner.os == 'Linux' }}
