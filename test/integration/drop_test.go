@@ -81,7 +81,7 @@ func TestDrop_Contention(t *testing.T) {
 	for range 50 {
 		m := open(t, node) // reachable until the test ends
 		requests.Go(func() error {
-			return m.Do(t.Context(), "shared", section.run)
+			return m.Do(t.Context(), "shared", section.run, redlock.WithWait(2*require.Deadline))
 		})
 	}
 	awaitSubscribers := func(want uint32) {

@@ -116,4 +116,5 @@ func TestExtend_FullMemory(t *testing.T) {
 		}
 	}
 	require.NoError(t, lock.Unlock(t.Context()))
+	q.wantFree(t, lock.Resource())
 }

@@ -125,8 +125,8 @@ func runScenario(t *testing.T, top topology, e event) {
 	for _, f := range s.fleets {
 		for _, p := range f.services() {
 			t.Run(p.name, func(t *testing.T) {
-				if inUse := p.meter.peakInUse(); p.client != nil && len(inUse) > maxInUse {
-					t.Errorf("%d connections were in use, for %q; want at most %d", len(inUse), inUse, maxInUse)
+				if p.client != nil {
+					checkInUse(t, p.meter.peakInUse())
 				}
 				for _, failure := range slices.Compact(p.failures) {
 					t.Error(failure)
@@ -210,9 +210,25 @@ func (s *scenario) checkReads(ctx context.Context) {
 	readers.Wait()
 }
 
-// maxInUse is how many connections of the application's client a manager may occupy on one server,
-// apart from Pub/Sub.
-const maxInUse = 5
+// checkInUse checks the commands for which a manager has occupied connections of the application's
+// client on one server at the same time: at most four pipelines and one probe. On a slow machine, a
+// probe can outlive its deadline and overlap with the next one, but not with a third.
+func checkInUse(t *testing.T, commands []string) {
+	t.Helper()
+	probes := 0
+	for _, command := range commands {
+		if slices.Contains([]string{"PING", "EXISTS", "EVAL"}, command) {
+			probes++
+		}
+	}
+	limit := 5
+	if probes >= 2 {
+		limit++
+	}
+	if len(commands) > limit {
+		t.Errorf("%d connections were in use, for %q; want at most %d", len(commands), commands, limit)
+	}
+}
 
 // The durations of a scenario.
 const (

@@ -126,6 +126,7 @@ func TestUnlock_SilentNode(t *testing.T) {
 			require.NoError(t, err)
 			require.Receive(t, "the fault", spoiled)
 			require.NoError(t, callWithDeadline(t, func() error { return lock.Unlock(context.Background()) }))
+			requirelock.Ended(t, lock, redlock.ErrReleased)
 			q.restore(t)
 			closeManager(t, m) // waits for the requests in flight
 			q.wantFree(t, lock.Resource())
