@@ -116,38 +116,6 @@ func TestCluster_Failover(t *testing.T) {
 	})
 }
 
-// A lock can be extended after the failover of a frozen master, which accepts connections and never replies.
-func TestCluster_FrozenMaster(t *testing.T) {
-	t.Parallel()
-	c := servers.StartCluster(t, servers.Default, servers.ClusterOptions{})
-	var locks []*redlock.Lock
-	nodes := []redlock.Node{parse(t, c.Masters[0].URI())}
-	for range 12 { // each loads its slot map from a random member, and would wait forever for the frozen one
-		nodes = append(nodes, borrow(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ReadTimeout: -1})))
-	}
-	for i, node := range nodes {
-		locks = append(locks, acquireRetrying(t, openDefault(t, node), fmt.Sprint(shardTags[0], i)))
-	}
-	require.Eventually(t, func() error {
-		if c.Replicas[0].Client.DBSize(t.Context()).Val() != int64(len(locks)) {
-			return errors.New("the replica lacks the locks")
-		}
-		return nil
-	})
-	c.Masters[0].Pause(t)
-	c.DetectFailures(t)
-	require.Eventually(t, func() error {
-		var extensions errgroup.Group
-		for _, lock := range locks {
-			extensions.Go(func() error { return lock.Extend(t.Context(), time.Hour) })
-		}
-		return extensions.Wait()
-	})
-	for _, lock := range locks {
-		require.Between(t, "PTTL", c.Replicas[0].Client.PTTL(t.Context(), lock.Resource()).Val(), longTTL, time.Hour)
-	}
-}
-
 // A process can start beside a shard that the cluster has marked as failed, and its calls for that
 // shard do not hold up the others.
 func TestCluster_FailedShard(t *testing.T) {

@@ -3,7 +3,13 @@
 package integration
 
 import (
+	"errors"
+	"fmt"
 	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
@@ -54,4 +60,57 @@ func TestCluster_Database(t *testing.T) {
 
 	_, err := open(t, parse(t, member.URI()+"/3")).TryLock(t.Context(), t.Name())
 	requirelock.ConfigError(t, err, "nodes[0].db", "cluster", "database 0")
+}
+
+// clusterACL is enough no expiryy behavior on a cluster. Only a migrating slot needs +asking.
+const clusterACL = "resetchannels &redlock:* ~*Test* ~redlock:* " +
+	"+set +get +getrange +del +pttl +pexpire +persist +exists +eval +evalsha +script|load +ping +info " +
+	"+cluster|slots +asking +spublish +ssubscribe +sunsubscribe " +
+	"+hget +hmget +hset +time +wait +scan +zadd +zrem +zrange +zrank +zscore +zcount"
+
+// TLS and the credentials of a restricted user apply to all members, not only to the seed.
+func TestCluster_TLSAndACL(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	c := servers.StartCluster(t, servers.Redis70, servers.ClusterOptions{Member: servers.Options{
+		TLS:   &servers.TLS{CA: ca, Cert: ca.Server(t)},
+		Users: []string{"locker on >secret " + clusterACL},
+	}})
+	for _, scheme := range []string{"rediss", "rediss+cluster"} {
+		node := parse(t, scheme+"://locker:secret@"+c.Masters[0].Addr)
+		node.TLSConfig = ca.Config(t)
+		t.Run(scheme, deployment(func() []any { return []any{node} }).run)
+	}
+}
+
+// A lock can be extended after the failover of a frozen master, which accepts connections and never replies.
+func TestCluster_FrozenMaster(t *testing.T) {
+	t.Parallel()
+	c := servers.StartCluster(t, servers.Default, servers.ClusterOptions{})
+	var locks []*redlock.Lock
+	nodes := []redlock.Node{parse(t, c.Masters[0].URI())}
+	for range 12 { // each loads its slot map from a random member, and would wait forever for the frozen one
+		nodes = append(nodes, borrow(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ReadTimeout: -1})))
+	}
+	for i, node := range nodes {
+		locks = append(locks, acquireRetrying(t, openDefault(t, node), fmt.Sprint(shardTags[0], i)))
+	}
+	require.Eventually(t, func() error {
+		if c.Replicas[0].Client.DBSize(t.Context()).Val() != int64(len(locks)) {
+			return errors.New("the replica lacks the locks")
+		}
+		return nil
+	})
+	c.Masters[0].Pause(t)
+	c.DetectFailures(t)
+	require.Eventually(t, func() error {
+		var extensions errgroup.Group
+		for _, lock := range locks {
+			extensions.Go(func() error { return lock.Extend(t.Context(), time.Hour) })
+		}
+		return extensions.Wait()
+	})
+	for _, lock := range locks {
+		require.Between(t, "PTTL", c.Replicas[0].Client.PTTL(t.Context(), lock.Resource()).Val(), longTTL, time.Hour)
+	}
 }

@@ -22,12 +22,6 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// clusterACL is enough no expiryy behavior on a cluster. Only a migrating slot needs +asking.
-const clusterACL = "resetchannels &redlock:* ~*Test* ~redlock:* " +
-	"+set +get +getrange +del +pttl +pexpire +persist +exists +eval +evalsha +script|load +ping +info " +
-	"+cluster|slots +asking +spublish +ssubscribe +sunsubscribe " +
-	"+hget +hmget +hset +time +wait +scan +zadd +zrem +zrange +zrank +zscore +zcount"
-
 // The subtests share a cluster and run in order, because they read its counters or move its slots.
 func TestCluster_Shared(t *testing.T) {
 	t.Parallel()
@@ -57,21 +51,6 @@ func TestCluster_Shared(t *testing.T) {
 			t.Run(test.name, func(t *testing.T) { test.run(t, c) })
 		}
 	})
-}
-
-// TLS and the credentials of a restricted user apply to all members, not only to the seed.
-func TestCluster_TLSAndACL(t *testing.T) {
-	t.Parallel()
-	ca := servers.NewCA(t)
-	c := servers.StartCluster(t, servers.Redis70, servers.ClusterOptions{Member: servers.Options{
-		TLS:   &servers.TLS{CA: ca, Cert: ca.Server(t)},
-		Users: []string{"locker on >secret " + clusterACL},
-	}})
-	for _, scheme := range []string{"rediss", "rediss+cluster"} {
-		node := parse(t, scheme+"://locker:secret@"+c.Masters[0].Addr)
-		node.TLSConfig = ca.Config(t)
-		t.Run(scheme, deployment(func() []any { return []any{node} }).run)
-	}
 }
 
 // A release notification does not leave its shard.

@@ -107,38 +107,55 @@ func testWaiting(t *testing.T, d deployment) {
 
 // Waiting managers appear in Inspect, and are served in the order of their arrival.
 func testOrder(t *testing.T, d deployment, opts ...redlock.LockOption) {
-	holder := d.open(t)
-	lock := acquire(t, holder, t.Name(), opts...)
-	var want []string
-	served := make(chan string, 3)
-	results := make(chan error, cap(served))
-	for i := range cap(served) {
+	// A waiter that is slow to subscribe or to respond is passed over by design.
+	settle := 5 * time.Millisecond
+	require.Eventually(t, func() error {
+		settle *= 4
+		arrived, served := serveWaiters(t, d, settle, opts...)
+		if !slices.Equal(served, arrived) {
+			return fmt.Errorf("served %q, want %q", served, arrived)
+		}
+		return nil
+	})
+}
+
+// serveWaiters lets three managers wait for a lock, which it releases when they have been in the
+// queue for the time settle.
+func serveWaiters(
+	t *testing.T, d deployment, settle time.Duration, opts ...redlock.LockOption,
+) (arrived, served []string) {
+	t.Helper()
+	holder, resource := d.open(t), newResource(t)
+	lock := acquire(t, holder, resource, opts...)
+	turns := make(chan string, 3)
+	results := make(chan error, cap(turns))
+	for i := range cap(turns) {
 		cfg := d.config(t)
 		cfg.Owner = fmt.Sprint("waiter-", i)
-		want = append(want, cfg.Owner)
+		arrived = append(arrived, cfg.Owner)
 		m := openConfig(t, patient(cfg))
 		// One node offers a permit, and passes over a waiter that is still connecting to it.
 		require.NoError(t, m.Ping(t.Context()))
 		go func() {
-			results <- m.Do(t.Context(), t.Name(), func(context.Context, *redlock.Lock) error {
-				served <- cfg.Owner
+			results <- m.Do(t.Context(), resource, func(context.Context, *redlock.Lock) error {
+				turns <- cfg.Owner
 				return nil
 			}, opts...)
 		}()
 		require.Eventually(t, func() error {
-			if state, err := holder.Inspect(t.Context(), t.Name()); !slices.Equal(state.Waiters, want) {
-				return fmt.Errorf("Inspect = %v, %v; want the waiters %q", state, err, want)
+			if state, err := holder.Inspect(t.Context(), resource); !slices.Equal(state.Waiters, arrived) {
+				return fmt.Errorf("Inspect = %v, %v; want the waiters %q", state, err, arrived)
 			}
 			return nil
 		})
 	}
+	time.Sleep(settle)
 	require.NoError(t, lock.Unlock(t.Context()))
-	for _, owner := range want {
-		require.NoError(t, require.Receive(t, owner, results))
-		if got := require.Receive(t, "the function of Do", served); got != owner {
-			t.Errorf("%s was served in place of %s", got, owner)
-		}
+	for range arrived {
+		require.NoError(t, require.Receive(t, "Do", results))
+		served = append(served, require.Receive(t, "the function of Do", turns))
 	}
+	return arrived, served
 }
 
 // shardTags hash to slots 3300, 7365 and 15495, one on each shard of a new cluster.

@@ -39,21 +39,17 @@ func clusterClient(c *servers.Cluster) *redis.ClusterClient {
 	return redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs()})
 }
 
-// Wrappers that applications put around their clients.
-type (
-	embeddedClient  struct{ *redis.Client }
-	embeddedCluster struct{ *redis.ClusterClient }
-	interfaceClient struct{ redis.UniversalClient }
-)
+// An interfaceClient is a wrapper that hides the type of its client.
+type interfaceClient struct{ redis.UniversalClient }
 
 // A deployment returns the nodes of a new manager. Each is a Node, a client, a URI or a mapping.
 type deployment func() []any
 
+// deployments returns one deployment for each kind of node.
 func (b *testbed) deployments() map[string]deployment {
 	return map[string]deployment{
 		"direct":          func() []any { return []any{b.addr()} },
 		"sentinel":        func() []any { return []any{b.sentinel()} },
-		"client-resp2":    func() []any { return []any{b.client(2)} },
 		"client-resp3":    func() []any { return []any{b.client(3)} },
 		"failover-client": func() []any { return []any{redis.NewFailoverClient(b.failoverOptions())} },
 		"failover-cluster-client": func() []any {
@@ -62,19 +58,8 @@ func (b *testbed) deployments() map[string]deployment {
 			return []any{redis.NewFailoverClusterClient(options)}
 		},
 		"cluster-client": func() []any { return []any{clusterClient(b.cluster)} },
-		"cluster-client-readonly": func() []any {
-			options := &redis.ClusterOptions{Addrs: b.cluster.Addrs(), ReadOnly: true, Protocol: 2}
-			return []any{redis.NewClusterClient(options)}
-		},
-		"embedded-client":     func() []any { return []any{embeddedClient{b.client(3)}} },
-		"embedded-cluster":    func() []any { return []any{embeddedCluster{clusterClient(b.cluster)}} },
-		"interface-client":    func() []any { return []any{interfaceClient{b.client(3)}} },
-		"interface-cluster":   func() []any { return []any{interfaceClient{clusterClient(b.cluster)}} },
-		"cluster-uri":         func() []any { return []any{b.cluster.URI()} },
-		"cluster-mapping":     func() []any { return []any{map[string]any{"cluster": b.cluster.Addrs()}} },
-		"cluster-master-uri":  func() []any { return []any{b.cluster.Masters[0].URI()} },
-		"cluster-replica-uri": func() []any { return []any{b.cluster.Replicas[0].URI()} },
-		"mixed-quorum":        func() []any { return []any{b.client(3), b.sentinel(), b.cluster.URI()} },
+		"cluster-uri":    func() []any { return []any{b.cluster.URI()} },
+		"mixed-quorum":   func() []any { return []any{b.client(3), b.sentinel(), b.cluster.URI()} },
 	}
 }
 
@@ -119,20 +104,26 @@ func (d deployment) run(t *testing.T) {
 	}
 }
 
-// Every kind of node has every behavior.
-func TestDeployment_Behaviors(t *testing.T) {
-	t.Parallel()
+// testDeployments tests all behaviors on the deployments that of returns for a new testbed.
+func testDeployments(t *testing.T, of func(*testbed) map[string]deployment) {
+	t.Helper()
 	onEachKind(t, servers.Flavors(), func(t *testing.T, kind servers.Kind) {
 		masters := []string{sentinelMaster, plainMaster}
 		b := &testbed{
 			sentinels: servers.StartSentinels(t, kind, servers.SentinelOptions{Masters: masters}),
 			cluster:   servers.StartCluster(t, kind, servers.ClusterOptions{}),
 		}
-		for name, d := range b.deployments() {
+		for name, d := range of(b) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				d.run(t)
 			})
 		}
 	})
+}
+
+// Every kind of node has every behavior.
+func TestDeployment_Behaviors(t *testing.T) {
+	t.Parallel()
+	testDeployments(t, (*testbed).deployments)
 }

@@ -110,7 +110,7 @@ func TestDrop_Guard(t *testing.T) {
 	for i := range 2 {
 		m := openConfig(t, patient(redlock.Config{Nodes: []redlock.Node{node}, RestartGuard: longTTL}))
 		if i == 0 {
-			require.NoError(t, m.Admit(t.Context()))
+			admit(t, m)
 		}
 		before := s.written.Load()
 		require.NoError(t, cycle(t.Context(), m, "first"))

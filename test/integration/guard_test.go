@@ -47,6 +47,12 @@ func guarded(name string, guard time.Duration) redlock.Config {
 	return redlock.Config{KeyPrefix: "lock:" + name + ":", TTL: guard, RestartGuard: guard}
 }
 
+// admit retries Admit, which refuses a new server that is slow to reply, as it may have restarted.
+func admit(t *testing.T, m *redlock.Manager) {
+	t.Helper()
+	require.Eventually(t, func() error { return m.Admit(t.Context()) })
+}
+
 func tryJob(t *testing.T, m *redlock.Manager) error {
 	_, err := m.TryLock(t.Context(), "job")
 	return err
@@ -56,7 +62,7 @@ func tryJob(t *testing.T, m *redlock.Manager) error {
 func TestGuard_Raise(t *testing.T) {
 	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
-		require.NoError(t, q.open(t, guarded("a", time.Minute)).Admit(t.Context()))
+		admit(t, q.open(t, guarded("a", time.Minute)))
 		raised := q.manager(t, guarded("a", time.Hour))
 		lock, err := raised.TryLock(t.Context(), "short", redlock.WithTTL(time.Minute), redlock.WithFence())
 		require.NoError(t, err)
@@ -66,7 +72,7 @@ func TestGuard_Raise(t *testing.T) {
 		if ttl := q.servers[0].Client.PTTL(t.Context(), "lock:a:short").Val(); ttl <= 0 || ttl > time.Minute {
 			t.Errorf("PTTL = %v, want at most the old guard", ttl)
 		}
-		require.NoError(t, raised.Admit(t.Context()))
+		admit(t, raised)
 		require.NoError(t, lock.Extend(t.Context(), time.Hour))
 		require.Between(t, "PTTL", q.pttl(t, "lock:a:short", 0), longTTL, time.Hour)
 	})
@@ -77,14 +83,14 @@ func TestGuard_TwoServices(t *testing.T) {
 	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
 		long := q.open(t, guarded("long", time.Hour))
-		require.NoError(t, long.Admit(t.Context()))
+		admit(t, long)
 		require.NoError(t, tryJob(t, long))
 		q.servers[0].Restart(t)
 		short := q.open(t, guarded("short", time.Second))
 		require.Eventually(t, func() error { return tryJob(t, short) })
 		_, err := q.open(t, guarded("long", time.Hour)).TryLock(t.Context(), "job", redlock.WithTTL(time.Second))
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.NoError(t, long.Admit(t.Context())) // so that Close reaches the node
+		admit(t, long) // so that Close reaches the node
 	})
 }
 
@@ -96,8 +102,15 @@ func TestGuard_RestartDuringAdmit(t *testing.T) {
 		m := q.open(t, cfg)
 		cfg.Nodes = q.nodes[:1]
 		q.cut(2)
-		admitted := async(func() error { return m.Admit(t.Context()) })
-		closeManager(t, q.manager(t, cfg)) // the first node has been admitted
+		observer := q.open(t, cfg)
+		var admitted <-chan error
+		require.Eventually(t, func() error { // until the first node has been admitted
+			if admitted == nil || len(admitted) > 0 { // as in admit, a call may refuse the node
+				admitted = async(func() error { return m.Admit(t.Context()) })
+			}
+			return observer.Ping(t.Context())
+		})
+		closeManager(t, observer)
 		q.servers[0].Restart(t)
 		_ = require.Receive(t, "Admit", admitted) // it may report the node that is down
 		require.ErrorIs(t, tryJob(t, q.open(t, cfg)), redlock.ErrNoQuorum)
@@ -110,7 +123,7 @@ func TestGuard_ShortLivedProcesses(t *testing.T) {
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
 		cfg := guarded("a", time.Second)
 		first := q.open(t, cfg)
-		require.NoError(t, first.Admit(t.Context()))
+		admit(t, first)
 		closeManager(t, first)
 		q.servers[0].Restart(t)
 		restarted := time.Now()
@@ -129,7 +142,7 @@ func TestGuard_FirstReplica(t *testing.T) {
 	t.Parallel()
 	q := own(t, 1, servers.Options{Config: []string{"repl-diskless-sync-delay 0"}})
 	m := q.open(t, redlock.Config{RestartGuard: time.Hour})
-	require.NoError(t, m.Admit(t.Context()))
+	admit(t, m)
 	startReplica(t, q.servers[0])
 	q.lock(t, m)
 }
@@ -141,7 +154,7 @@ func TestGuard_RestartWithoutData(t *testing.T) {
 	cfg := redlock.Config{TTL: 3 * time.Second, RestartGuard: 3 * time.Second}
 	onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
 		q := newQuorum(t, servers.StartN(t, kind, 3, servers.Options{}))
-		require.NoError(t, q.open(t, cfg).Admit(t.Context()))
+		admit(t, q.open(t, cfg))
 		m, other := q.manager(t, cfg), q.manager(t, cfg)
 		lock := acquireRetrying(t, m, "a")
 		require.NoError(t, m.Ping(t.Context())) // follows the acquire on each connection

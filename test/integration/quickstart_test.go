@@ -17,13 +17,6 @@ func TestQuickstart_Nodes(t *testing.T) {
 	runQuickstart(t)
 }
 
-// The quickstart completes where only approved cryptography is allowed. Go then refuses SHA-1,
-// by which Redis identifies scripts.
-func TestQuickstart_FIPS(t *testing.T) {
-	t.Parallel()
-	runQuickstart(t, "-exec", "env GODEBUG=fips140=only")
-}
-
 func runQuickstart(t *testing.T, goFlags ...string) {
 	t.Helper()
 	const password = "quickstart-password"

@@ -135,6 +135,7 @@ func TestSentinel_Failover(t *testing.T) {
 	q, s := behindSentinel(t, servers.SentinelOptions{})
 	m := q.manager(t, timeout1s)
 	lock := q.lockRetrying(t, m)
+	var replaced []*servers.Server
 	for i, way := range []struct {
 		leave, back func(*servers.Server, testing.TB)
 	}{
@@ -156,6 +157,9 @@ func TestSentinel_Failover(t *testing.T) {
 		if way.back != nil {
 			way.back(old, t)
 		}
+		replaced = append(replaced, old)
+	}
+	for _, old := range replaced {
 		awaitInfo(t, old, "role:slave")
 		wantLeft(t, old)
 		require.NoError(t, retryNoQuorum(t, checkHeld(lock)))

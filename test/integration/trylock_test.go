@@ -63,7 +63,10 @@ func TestTryLock_TTL(t *testing.T) {
 		{40 * time.Second, 0, 40 * time.Second},
 		{40 * time.Second, 90*time.Second - 1, 90 * time.Second},
 	} {
-		m := openConfig(t, redlock.Config{Nodes: q.nodes, TTL: c.config, NodeTimeout: require.Deadline})
+		cfg := patient(redlock.Config{Nodes: q.nodes})
+		cfg.TTL = c.config
+		m := openConfig(t, cfg)
+		q.wantVotes(t, m, 0, 1, 2) // connects, which must not use up the TTL
 		start := time.Now()
 		lock := q.lock(t, m, redlock.WithTTL(c.option))
 		require.Equal(t, "TTL", lock.TTL(), c.want)

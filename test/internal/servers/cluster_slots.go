@@ -71,7 +71,7 @@ func (c *Cluster) awaitOwner(t testing.TB, observers []*Server, slot int, master
 func (c *Cluster) running() []*Server {
 	var running []*Server
 	for _, s := range c.Servers {
-		if s.runner.alive() && !s.isPaused() {
+		if s.isRunning() {
 			running = append(running, s)
 		}
 	}

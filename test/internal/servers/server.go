@@ -37,6 +37,7 @@ type Server struct {
 
 	mu     sync.Mutex
 	paused bool // guarded by mu
+	killed bool // guarded by mu
 }
 
 // runner is a server's process, in a container or not.
@@ -147,7 +148,7 @@ func (s *Server) run(ctx context.Context, launch launcher) (runner, error) {
 func (s *Server) waitUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for {
+	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 50*time.Millisecond) {
 		err := s.answers(ctx)
 		if err == nil {
 			return nil
@@ -155,7 +156,7 @@ func (s *Server) waitUp(ctx context.Context) error {
 		if ctx.Err() != nil || !s.runner.alive() {
 			return fmt.Errorf("%s on %s does not answer: %w\n%s", s.Kind, s.Addr, err, s.runner.output())
 		}
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(delay)
 	}
 }
 
@@ -202,6 +203,7 @@ func (s *Server) Version(ctx context.Context) string {
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
 	s.must(t, s.runner.kill)
+	s.setKilled(true)
 }
 
 // Restart starts a server that was killed, or kills it first. It has its old
@@ -213,6 +215,7 @@ func (s *Server) Restart(t testing.TB) {
 	}
 	s.must(t, s.runner.start)
 	s.must(t, s.waitUp)
+	s.setKilled(false)
 }
 
 // Pause stops the server in the middle of what it does. Connections stay open
@@ -238,10 +241,17 @@ func (s *Server) Continue(t testing.TB) {
 	}
 }
 
-func (s *Server) isPaused() bool {
+func (s *Server) setKilled(killed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.paused
+	s.killed = killed
+}
+
+// isRunning reports whether the test has neither killed nor paused the server.
+func (s *Server) isRunning() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.killed && !s.paused
 }
 
 func (s *Server) must(t testing.TB, step func(context.Context) error) {

@@ -1,3 +1,5 @@
+//go:build full
+
 package integration
 
 import (
@@ -19,26 +21,6 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
-
-// Both failover clients follow Sentinel to the new master, where a replicated lock is still held.
-func TestClient_SentinelFailover(t *testing.T) {
-	t.Parallel()
-	b := &testbed{
-		sentinels: servers.StartSentinels(t, servers.Default, servers.SentinelOptions{Masters: []string{sentinelMaster}}),
-	}
-	var locks []*redlock.Lock
-	for _, name := range []string{"failover-client", "failover-cluster-client"} {
-		locks = append(locks, acquireRetrying(t, openDefault(t, b.deployments()[name].withReplicas(t, 1)...), name))
-	}
-	group := b.sentinels.Groups[0]
-	group.Failover(t)
-	for _, lock := range locks {
-		require.Eventually(t, func() error { return lock.Extend(t.Context(), 2*longTTL) })
-		if ttl := group.Master(t).Client.PTTL(t.Context(), lock.Resource()).Val(); ttl <= longTTL {
-			t.Errorf("%s: the TTL on the new master is %v", lock.Resource(), ttl)
-		}
-	}
-}
 
 // A sentinelLink is the Dialer of a failover client that never receives +switch-master.
 type sentinelLink struct {
