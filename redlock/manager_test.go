@@ -9,7 +9,6 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
-	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -50,7 +49,9 @@ func TestManager_InvalidResource(t *testing.T) {
 			_, inspected := r.Inspect(t.Context(), resource)
 			_, resumed := r.Resume(t.Context(), resource, "mine")
 			for _, err := range []error{tried, asked, inspected, resumed, r.ForceUnlock(t.Context(), resource)} {
-				requirelock.ConfigError(t, err, "resource")
+				if bad, ok := errors.AsType[*redlock.ConfigError](err); !ok || bad.Field != "resource" {
+					t.Errorf("resource %.20q: error = %v, want a ConfigError for it", resource, err)
+				}
 			}
 		}
 		require.Equal(t, "connections", len(r.nodes[0].Conns()), 0)

@@ -28,10 +28,11 @@ func TestUnlock_Result(t *testing.T) {
 
 		lock = r.mustLock(r.Manager, "stolen")
 		each(r.nodes[:3], func(node *fakeredis.Node) { node.Set("stolen", "thief", 0) })
-		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
+		err := lock.Unlock(t.Context())
 		synctest.Wait()
 		require.Equal(t, "GET stolen on node 0", r.nodes[0].Get("stolen"), "thief")
 		require.Equal(t, "EXISTS stolen on node 4", r.nodes[4].Exists("stolen"), false)
+		require.ErrorIs(t, err, redlock.ErrLost, redlock.ErrNotHeld)
 
 		lock = r.mustLock(r.Manager, "expired")
 		advance(time.Until(lock.Until()))
