@@ -13,7 +13,6 @@ import (
 	"math"
 	"net"
 	"net/http/httptest"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
-	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -315,11 +313,4 @@ var argumentErrors = []errorCase{
 	{"ForceUnlockAll of everything", ofPrefix("")},
 	{"ForceUnlockAll with 2000 bytes", ofPrefix(strings.Repeat("x", 2000))},
 	{"ForceUnlockAll of redlock:{", ofPrefix("redlock:{")},
-}
-
-func fileText(t *testing.T, path string) string {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	require.NoError(t, err)
-	return string(text)
 }
