@@ -429,7 +429,7 @@ func TestClient_NoReadTimeout(t *testing.T) {
 		useClient(r, redis.Options{ReadTimeout: -1})
 		for range 5 {
 			require.NoError(t, r.Do(t.Context(), "b", noWork))
-			r.dropConnections()
+			dropConnections(r.nodes...)
 			_ = r.Do(t.Context(), "a", noWork)
 			sleep(time.Minute)
 		}

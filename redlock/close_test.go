@@ -503,7 +503,7 @@ func TestClose_DelayedAcquire(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("client|kill")
 		r.connect()
-		r.dropConnections()
+		dropConnections(r.nodes...)
 		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
 		require.ErrorContains(t, r.Close(t.Context()), "unconfirmed", nodeAddress(0))
 	})

@@ -2,10 +2,8 @@ package redlock_test
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -90,14 +88,19 @@ func (c *clusterRig) addShard() *fakeredis.Shard {
 // newManager returns a manager whose only node is the cluster.
 func (c *clusterRig) newManager() *redlock.Manager {
 	c.t.Helper()
-	node := redlock.Node{Cluster: c.seeds, Dialer: c.net.DialContext}
+	return c.newManagerVia(c.net.DialContext)
+}
+
+func (c *clusterRig) newManagerVia(dial dialer) *redlock.Manager {
+	c.t.Helper()
+	node := redlock.Node{Cluster: c.seeds, Dialer: dial}
 	switch {
 	case c.kind.member:
-		node = redlock.Node{Host: c.seeds[1], Dialer: c.net.DialContext}
+		node = redlock.Node{Host: c.seeds[1], Dialer: dial}
 	case c.kind.client:
 		client := redis.NewClusterClient(&redis.ClusterOptions{
 			Addrs: slices.Clone(c.seeds), ReadOnly: c.kind.readOnly,
-			Dialer: c.net.DialContext, Protocol: 2, DisableIdentity: true,
+			Dialer: dial, Protocol: 2, DisableIdentity: true,
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		})
 		c.t.Cleanup(func() { _ = client.Close() })
@@ -120,9 +123,6 @@ func (c *clusterRig) mustLock(m *redlock.Manager, resource string, opts ...redlo
 	require.NoError(c.t, err)
 	return lock
 }
-
-// outage is how long a failed master stays in office.
-const outage = 2 * time.Second
 
 // clusterEvents are the routine changes of a cluster. Each returns when a new manager can
 // acquire a lock in the slot of slotTag.
@@ -160,17 +160,13 @@ var clusterEvents = map[string]func(c *clusterRig){
 	"reset": func(c *clusterRig) { c.home.Master().KillClients() },
 	"silent-drop": func(c *clusterRig) {
 		for _, shard := range c.Shards() {
-			dead := shard.Master().Conns()
-			shard.Master().OnCommand(func(command fakeredis.Command) fakeredis.Action {
-				return fakeredis.Action{Drop: slices.Contains(dead, command.Conn)}
-			})
+			dropConnections(shard.Master())
 		}
 	},
 	"paused-writes": func(c *clusterRig) {
-		unpaused := make(chan struct{})
-		c.home.Master().OnCommand(when("EVAL", fakeredis.Action{Until: unpaused}))
+		unpause := pauseWrites(c.home.Master())
 		advance(outage)
-		close(unpaused)
+		unpause()
 	},
 }
 
@@ -182,78 +178,17 @@ func (c *clusterRig) electReplica() {
 	c.home.Failover()
 }
 
-// After each routine event, a running manager can lock within two seconds, whether it was busy or
-// idle. Its renewed lock survives, and never has a second holder.
+// Every kind of cluster node recovers from every routine event. See requireRecovery.
 func TestCluster_Recovery(t *testing.T) {
 	t.Parallel()
 	for name, event := range clusterEvents {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			onClusters(t, func(t *testing.T, c *clusterRig) {
-				busy, idle := c.newManager(), c.newManager()
-				locks := []*redlock.Lock{
-					c.mustLock(busy, slotTag+"busy", redlock.WithAutoRenew()),
-					c.mustLock(idle, slotTag+"idle", redlock.WithAutoRenew()),
-				}
-				stop := contend(t, busy, slotTag+"idle")
-				defer stop()
-				advance(2 * time.Second) // so that an outage includes the first renewal
-
-				event(c)
-				recoveries := []<-chan time.Duration{timeToLock(t, busy), timeToLock(t, idle)}
-				for _, recovery := range recoveries {
-					require.Between(t, "the time to recover", require.Receive(t, "a lock", recovery), 0, 2*time.Second)
-				}
-				stop()
-				advance(locks[0].TTL())
-				for _, lock := range locks {
-					requirelock.Held(t, lock)
-				}
+				requireRecovery(t, c.net, c.newManagerVia, func() { event(c) })
 			})
 		})
 	}
-}
-
-// callInterval is the time between two calls of a busy process.
-const callInterval = 100 * time.Millisecond
-
-// contend tries to acquire a held resource until stop is called. Success fails the test.
-func contend(t *testing.T, m *redlock.Manager, resource string) (stop func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var caller sync.WaitGroup
-	caller.Go(func() {
-		for ; ctx.Err() == nil; sleep(callInterval) {
-			if _, err := m.TryLock(ctx, resource); err == nil {
-				t.Errorf("TryLock(%q) succeeded while another manager holds the lock", resource)
-			}
-		}
-	})
-	return func() {
-		cancel()
-		caller.Wait()
-	}
-}
-
-// timeToLock reports how long m takes to acquire a free lock. The attempts overlap, so that one
-// that waits on a dead connection does not hide the recovery.
-func timeToLock(t *testing.T, m *redlock.Manager) <-chan time.Duration {
-	start := time.Now()
-	took := make(chan time.Duration, 1)
-	ctx, cancel := context.WithCancel(t.Context())
-	succeed := sync.OnceFunc(func() {
-		took <- time.Since(start)
-		cancel()
-	})
-	go func() {
-		for ; ctx.Err() == nil; sleep(callInterval) {
-			go func() {
-				if _, err := m.TryLock(ctx, slotTag+rand.Text()); err == nil {
-					succeed()
-				}
-			}()
-		}
-	}()
-	return took
 }
 
 // A lock excludes others in every step of its slot's migration, and is released where it ends up.

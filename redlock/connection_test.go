@@ -223,7 +223,7 @@ func TestConnection_Handshake(t *testing.T) {
 func TestConnection_Replaced(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*rig){
-		"dropped": (*rig).dropConnections,
+		"dropped": func(r *rig) { dropConnections(r.nodes...) },
 		"stalled": func(r *rig) {
 			each(r.nodes, (*fakeredis.Node).Pause)
 			time.AfterFunc(300*time.Millisecond, func() { each(r.nodes, (*fakeredis.Node).Resume) })

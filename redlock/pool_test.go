@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -106,8 +105,8 @@ func (a *application) work(ctx context.Context, n int) (stop func()) {
 	}
 }
 
-// requireRecovery checks that the manager acquires a lock within 2s.
-func requireRecovery(r *rig, m *redlock.Manager) {
+// requireLockSoon checks that the manager acquires a lock within 2s.
+func requireLockSoon(r *rig, m *redlock.Manager) {
 	r.t.Helper()
 	lock, err := m.Lock(withTimeout(r.t, 2*time.Second), "recovered", redlock.WithWait(time.Minute))
 	require.NoError(r.t, err)
@@ -127,7 +126,7 @@ func TestPool_Demoted(t *testing.T) {
 		advance(5 * time.Second)
 		require.Between(t, "new connections in 5s", a.dials.Load()-before, 0, 20)
 		r.net.Redirect(nodeAddress(0), r.nodes[1])
-		requireRecovery(r, a.Manager)
+		requireLockSoon(r, a.Manager)
 	})
 }
 
@@ -137,13 +136,7 @@ func TestPool_PausedWrites(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
-		unpaused := make(chan struct{})
-		r.nodes[0].OnCommand(func(c fakeredis.Command) (action fakeredis.Action) {
-			if slices.Contains([]string{"EVAL", "EVALSHA", "SET", "DEL"}, c.Name) {
-				action.Until = unpaused
-			}
-			return action
-		})
+		unpause := pauseWrites(r.nodes[0])
 		stop := a.work(t.Context(), 100)
 		for range 80 {
 			advance(100 * time.Millisecond)
@@ -155,8 +148,8 @@ func TestPool_PausedWrites(t *testing.T) {
 			require.Between(t, "elapsed time", time.Since(start), 0, 5*rtt)
 		}
 		stop()
-		close(unpaused)
-		requireRecovery(r, a.Manager)
+		unpause()
+		requireLockSoon(r, a.Manager)
 
 		advance(time.Second)
 		before := r.commandCount()
@@ -182,7 +175,7 @@ func TestPool_Frozen(t *testing.T) {
 		}
 		stop()
 		r.nodes[0].Resume()
-		requireRecovery(r, a.Manager)
+		requireLockSoon(r, a.Manager)
 	})
 }
 
@@ -192,8 +185,8 @@ func TestPool_DroppedConnections(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
-		r.dropConnections()
-		requireRecovery(r, a.Manager)
+		dropConnections(r.nodes...)
+		requireLockSoon(r, a.Manager)
 		start := time.Now()
 		var callers sync.WaitGroup
 		for i := range 8 {
@@ -237,8 +230,8 @@ func TestPool_NoTimeout(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		a := newApplication(r, redis.Options{PoolSize: 10, PipelinePoolSize: -1, ReadTimeout: -1})
 		for range 20 {
-			r.dropConnections()
-			requireRecovery(r, a.Manager)
+			dropConnections(r.nodes...)
+			requireLockSoon(r, a.Manager)
 			advance(6 * time.Second)
 		}
 		require.Equal(t, "connections in use", a.inUse(), 0)
@@ -254,7 +247,7 @@ func TestPool_AllDead(t *testing.T) {
 				bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 					fillPool(r, useClient(r, redis.Options{}), idle)
 					l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-					r.dropConnections()
+					dropConnections(r.nodes...)
 					if what == "do" {
 						require.NoError(t, r.Do(t.Context(), "b", noWork))
 						return

@@ -139,7 +139,7 @@ func TestRenew_DeadConnection(t *testing.T) {
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
 		sleep(1100 * time.Millisecond)
-		r.dropConnections()
+		dropConnections(r.nodes...)
 		sleep(20 * time.Second)
 		require.NoError(t, l.Err())
 	})

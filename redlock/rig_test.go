@@ -381,8 +381,8 @@ func (r *rig) setRoundTrip(d time.Duration) {
 }
 
 // dropConnections makes the open connections silent, as a NAT that has forgotten them does.
-func (r *rig) dropConnections() {
-	each(r.nodes, func(n *fakeredis.Node) {
+func dropConnections(nodes ...*fakeredis.Node) {
+	each(nodes, func(n *fakeredis.Node) {
 		dead := n.Conns()
 		n.OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			return fakeredis.Action{Drop: slices.Contains(dead, c.Conn)}

@@ -35,6 +35,8 @@ func (f *fakeSentinel) reply(c fakeredis.Command) (a fakeredis.Action) {
 	host, port, _ := strings.Cut(nodeAddress(f.master), ":")
 	switch {
 	case c.Name != "SENTINEL":
+	case strings.EqualFold(c.Args[0], "SENTINELS"):
+		a.Reply = array()
 	case !strings.EqualFold(c.Args[0], "MASTER"):
 		a.Reply = array(host, port)
 	case f.secret:
@@ -54,14 +56,15 @@ func array(words ...string) string {
 	return reply
 }
 
+var sentinelAddresses = []string{"10.0.1.1:26379", "10.0.1.2:26379", "10.0.1.3:26379"}
+
 // behindSentinels runs f with a manager on one master behind three Sentinels. They start by
 // reporting the first of two nodes.
 func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *rig, fakes []*fakeSentinel)) {
 	t.Helper()
 	bubble(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
-		fakes := make([]*fakeSentinel, 3)
-		for i := range fakes {
-			address := fmt.Sprintf("10.0.1.%d:26379", i+1)
+		fakes := make([]*fakeSentinel, len(sentinelAddresses))
+		for i, address := range sentinelAddresses {
 			fakes[i] = &fakeSentinel{Node: r.net.Start(t, address)}
 			fakes[i].SetMode("sentinel")
 			fakes[i].OnCommand(fakes[i].reply)
