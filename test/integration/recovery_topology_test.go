@@ -190,6 +190,7 @@ func startShardSet(t *testing.T, kind servers.Kind, options servers.Options) top
 	options.Config = []string{
 		"cluster-announce-hostname " + hostName,
 		"cluster-preferred-endpoint-type hostname",
+		"cluster-ping-interval 200", // pings spread the host names
 		"cluster-allow-replica-migration no",
 	}
 	s := &shardSet{cluster: servers.StartCluster(t, kind, servers.ClusterOptions{Member: options})}

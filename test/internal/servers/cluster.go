@@ -247,6 +247,24 @@ func (c *Cluster) checkView(ctx context.Context, s *Server) error {
 	if !serving || !covered || strings.Count(nodes, "slave") != len(c.Replicas) {
 		return fmt.Errorf("%s is not ready:\n%s%s", s.Addr, info, nodes)
 	}
+	return checkEndpoints(ctx, s)
+}
+
+// checkEndpoints returns nil if s has an endpoint for every member that serves slots. A host name
+// arrives some pings after its member, and until then CLUSTER SLOTS has "?" for it. go-redis keeps
+// such an address for a minute, and each reload of its slot map can spend 0.8s on dialing it.
+func checkEndpoints(ctx context.Context, s *Server) error {
+	ranges, err := s.Client.ClusterSlots(ctx).Result() //nolint:staticcheck // Redis 6.0 has no CLUSTER SHARDS
+	if err != nil {
+		return err
+	}
+	for _, r := range ranges {
+		for _, member := range r.Nodes {
+			if strings.HasPrefix(member.Addr, "?") {
+				return fmt.Errorf("%s does not know the host name of %s", s.Addr, member.Addr)
+			}
+		}
+	}
 	return nil
 }
 
