@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -64,6 +65,65 @@ func TestFakeredis_Conformance(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The in-memory cluster redirects commands as a real one does, in each step of a migration.
+func TestFakeredis_Redirects(t *testing.T) {
+	t.Parallel()
+	actual := servers.StartCluster(t, servers.Default, servers.ClusterOptions{NoReplicas: true})
+	nodes := fakeredis.NewNet()
+	fake := nodes.StartCluster(t, len(actual.Masters))
+	var actualMembers, fakeMembers []*redis.Client
+	var realToFake []string // pairs of addresses
+	for i, shard := range fake.Shards() {
+		client := redis.NewClient(&redis.Options{Addr: shard.Master().Address(), Dialer: nodes.DialContext, Protocol: 2})
+		defer client.Close()
+		fakeMembers = append(fakeMembers, client)
+		actualMembers = append(actualMembers, actual.Masters[i].Client)
+		realToFake = append(realToFake, actual.Masters[i].Addr, shard.Master().Address())
+	}
+	compare := func(step, wantCode string) {
+		t.Helper()
+		got := strings.NewReplacer(realToFake...).Replace(redirectReplies(t, actualMembers))
+		if want := redirectReplies(t, fakeMembers); got != want || !strings.Contains(got, wantCode) {
+			t.Fatalf("%s, want the same replies, with %s. Real:\n%s\nIn memory:\n%s", step, wantCode, got, want)
+		}
+	}
+
+	require.NoError(t, actualMembers[0].Set(t.Context(), "{b}old", "v", 0).Err())
+	require.NoError(t, fakeMembers[0].Set(t.Context(), "{b}old", "v", 0).Err())
+	compare("before the migration", "CROSSSLOT")
+	actualMigration := actual.MigrateTo(t, "{b}", actual.Masters[1])
+	fakeMigration := fake.Migrate("{b}", fake.Shards()[1])
+	compare("at its start", "TRYAGAIN")
+	actualMigration.MoveKeys(t)
+	fakeMigration.MoveKeys()
+	compare("after the keys have moved", "ASK")
+	actualMigration.Finish(t)
+	fakeMigration.Finish()
+	compare("after the migration", "MOVED")
+}
+
+// redirectReplies returns each member's replies to reads of one slot, without and with ASKING.
+func redirectReplies(t *testing.T, members []*redis.Client) string {
+	var replies strings.Builder
+	for i, member := range members {
+		for _, before := range []string{"PING", "ASKING"} {
+			for _, command := range [][]any{
+				{"GET", "{b}old"},
+				{"GET", "{b}new"},
+				{"EVAL", "return 1", 2, "{b}old", "{b}new"},
+				{"EVAL", "return 1", 2, "{b}old", "{a}"},
+			} {
+				pipe := member.Pipeline()
+				pipe.Do(t.Context(), before)
+				reply := pipe.Do(t.Context(), command...)
+				_, _ = pipe.Exec(t.Context()) // the error is that of reply
+				fmt.Fprintln(&replies, i, before, command, reply.Val(), reply.Err())
+			}
+		}
+	}
+	return replies.String()
 }
 
 // conformanceReplies returns the replies of a server to conformanceCommands. It shortens an error
