@@ -15,13 +15,13 @@ NESTED := $(filter-out .,$(PUBLISHED))
 # The commit of the root module that `make pin` writes into the other modules.
 COMMIT = $(shell git merge-base HEAD main)
 
-# counts runs go test, and keeps the results for the sum in the last line.
+# counts runs go test, and keeps the results for the sum in the last line. make lint runs go vet.
 RESULTS := $(BIN)/results
 COUNTS = COUNTS=$(RESULTS) $(BIN)/counts
-GO_TEST = $(GO) test -json -count=1 -shuffle=on
+GO_TEST = $(GO) test -json -count=1 -shuffle=on -vet=off
 
 # Tests on real servers mostly wait, so more of them run at once than there are cores.
-ON_SERVERS = -parallel=8 -timeout=30m
+ON_SERVERS = -parallel=16 -timeout=30m
 
 # $(call suites,TARGET...) makes every target, even after a failure, and then prints the sum.
 suites = rm -f $(RESULTS); $(MAKE) --no-print-directory -k -j1 $(1); status=$$?; $(COUNTS) total && exit $$status

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 
 // defaultParallel replaces the default of -parallel, which is the number of processors. Most of
 // these tests wait for a server or a timer.
-const defaultParallel = "24"
+const defaultParallel = "16"
 
 func run(m *testing.M) int {
 	if err := flag.Set("test.parallel", defaultParallel); err != nil { // m.Run parses the command line
