@@ -34,8 +34,8 @@ var (
 	redisAddr, postgresAddr, s3Addr string
 )
 
-// TestMain starts the servers. It skips the examples of a missing server, or fails if
-// REDLOCK_TEST_REQUIRE is set.
+// TestMain starts the servers. It excludes the examples of a missing server, which TestServers
+// reports as skipped.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	logging.Disable()
@@ -57,7 +57,6 @@ func run(m *testing.M) (status int, err error) {
 		return 1, err
 	}
 	redisAddr, postgresAddr, s3Addr = addrs[0], addrs[1], addrs[2]
-	maySkip := os.Getenv("REDLOCK_TEST_REQUIRE") == ""
 	var starting sync.WaitGroup
 	for _, server := range servers {
 		starting.Go(func() { server.stop, server.err = server.start() })
@@ -67,7 +66,7 @@ func run(m *testing.M) (status int, err error) {
 		switch {
 		case server.err == nil:
 			defer server.stop()
-		case maySkip && errors.Is(server.err, exec.ErrNotFound):
+		case errors.Is(server.err, exec.ErrNotFound):
 			err = errors.Join(err, exclude(server.examples))
 		default:
 			err = errors.Join(err, server.err)

@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
-	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // lockers are the programs that must be interchangeable. LOCK stands for one of them in a line.
@@ -146,7 +145,7 @@ func TestFlock_FirstProcess(t *testing.T) {
 	b := newBed(t, 1)
 	const container = "unshare --map-root-user --pid --kill-child --mount-proc "
 	if out, err := exec.Command("sh", "-c", container+"true").CombinedOutput(); err != nil {
-		servers.SkipFor(t, fmt.Sprintf("no PID namespaces: %v: %s", err, out))
+		t.Skipf("no PID namespaces: %v: %s", err, out)
 	}
 	for command, status := range map[string]int{
 		"-c 'exit 42'": 42, "-c 'kill -INT $$'": 130, "-c 'kill -TERM $$'": 143, "-c 'kill -KILL $$'": 137, "missing": 69,

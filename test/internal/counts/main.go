@@ -5,7 +5,7 @@
 //	counts total                 prints a line for each module that has run
 //
 // The results of the runs are lines of JSON in the file that COUNTS names. Where
-// CI or REDLOCK_TEST_REQUIRE is set, a run fails if it skips a test or has none.
+// CI is set, a run fails if it skips a test or has none.
 package main
 
 import (
@@ -35,7 +35,7 @@ func command(args []string, out io.Writer) (bool, error) {
 	case results == "":
 		return false, errors.New("COUNTS is not set: it names the file of the results")
 	case len(args) >= 3 && args[0] == "run":
-		strict := os.Getenv("CI") != "" || os.Getenv("REDLOCK_TEST_REQUIRE") != ""
+		strict := os.Getenv("CI") != ""
 		return run(args[1], args[2:], strict, results, out)
 	case len(args) == 1 && args[0] == "total":
 		return total(results, out)

@@ -86,19 +86,6 @@ func Need(t testing.TB, kind Kind) {
 	}
 }
 
-// SkipFor skips a test that cannot run for the given reason, if there is one. If
-// REDLOCK_TEST_REQUIRE is set, it fails the test instead.
-func SkipFor(t testing.TB, reason string) {
-	t.Helper()
-	switch {
-	case reason == "":
-	case os.Getenv("REDLOCK_TEST_REQUIRE") != "":
-		t.Fatal(reason)
-	default:
-		t.Skip(reason)
-	}
-}
-
 func start(ctx context.Context, kind Kind, options Options, port int) (*Server, error) {
 	launch, err := kind.find()
 	if err != nil {
