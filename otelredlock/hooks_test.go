@@ -16,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/metric/noop"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/otelredlock"
 	"github.com/redlock-go/redlock/redlock"
@@ -39,7 +40,7 @@ func TestHooks_Outcomes(t *testing.T) {
 		}
 
 		expired := lock("expired")
-		passTime(time.Minute)
+		faketime.Advance(time.Minute)
 		require.ErrorIs(t, expired.Unlock(ctx), redlock.ErrExpired)
 		for resource, call := range map[string]func(*redlock.Lock) error{
 			"lost in Extend": func(l *redlock.Lock) error { return l.Extend(ctx, 0) },
@@ -56,15 +57,15 @@ func TestHooks_Outcomes(t *testing.T) {
 		require.NoError(t, m.Do(ctx, "taken", func(context.Context, *redlock.Lock) error { return nil }))
 		require.ErrorIs(t, taken.Unlock(ctx), redlock.ErrReleased)
 		renewed := lock("renewed", redlock.WithTTL(3*time.Second), redlock.WithAutoRenew())
-		passTime(time.Minute)
+		faketime.Advance(time.Minute)
 		if renewals := tel.metrics()["redlock.renewal.duration"][ended("ok")]; renewals < 20 {
 			t.Errorf("renewals in a minute = %d, want at least 20", renewals)
 		}
 		q.StopNode(0)
 		require.ErrorIs(t, renewed.Unlock(ctx), redlock.ErrNoQuorum)
-		passTime(time.Minute)
+		faketime.Advance(time.Minute)
 		q.StartNode(0)
-		passTime(time.Minute)
+		faketime.Advance(time.Minute)
 		lock("closed")
 		require.Equal(t, "redlock.lock.held", tel.metrics()["redlock.lock.held"][""], 1)
 		require.NoError(t, m.Close(ctx))

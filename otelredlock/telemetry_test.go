@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"go.opentelemetry.io/otel/attribute"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
@@ -122,10 +120,4 @@ func comment(t *testing.T, pattern string) (all []string) {
 	}
 	slices.Sort(all)
 	return all
-}
-
-// passTime moves the bubble's clock.
-func passTime(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // fake time
-	synctest.Wait()
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
@@ -17,7 +18,7 @@ import (
 func campaign(t *testing.T, e *recipes.Election, lead job) {
 	done := background(func() error { return e.Run(t.Context(), lead) })
 	t.Cleanup(func() { require.ErrorIs(t, require.Receive(t, "the background call", done), context.Canceled) })
-	sleep(50 * time.Millisecond)
+	faketime.Sleep(50 * time.Millisecond)
 }
 
 func errorsOf(e *recipes.Election) <-chan error {
@@ -49,19 +50,19 @@ func TestElection_Resign(t *testing.T) {
 				if cause := context.Cause(ctx); !errors.Is(cause, recipes.ErrResigned) {
 					t.Errorf("the cause of the term = %v, want ErrResigned", cause)
 				}
-				sleep(12 * time.Second) // longer than the TTL
+				faketime.Sleep(12 * time.Second) // longer than the TTL
 			}
 			return ctx.Err()
 		})
 		campaign(t, b, work(time.Hour))
 		a.Resign()
-		sleep(11 * time.Second)
+		faketime.Sleep(11 * time.Second)
 		wantLeader("a")
-		sleep(time.Second + 2*roundTrip)
+		faketime.Sleep(time.Second + 2*roundTrip)
 		wantLeader("b")
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		b.Resign()
-		sleep(3 * roundTrip)
+		faketime.Sleep(3 * roundTrip)
 		wantLeader("a")
 		require.Equal(t, "reported errors", len(errs), 0)
 	})
@@ -79,7 +80,7 @@ func TestElection_Partition(t *testing.T) {
 		n.each(func(node *fakeredis.Node) { p.host.Path(node).Blackhole(true) })
 		ttl := timeout(t, 10*time.Second+5*roundTrip)
 		require.ErrorIs(t, require.Receive(t, "OnError", errs), redlock.ErrExpired)
-		sleep(2 * time.Second)
+		faketime.Sleep(2 * time.Second)
 		require.Equal(t, "a leader within the margin", a.IsLeader() || b.IsLeader(), false)
 		<-ttl.Done()
 		require.Equal(t, "b.IsLeader", b.IsLeader(), true)
@@ -113,14 +114,14 @@ func TestElection_Outage(t *testing.T) {
 		e := recipes.NewElection(n.manager(), "leader")
 		errs := errorsOf(e)
 		campaign(t, e, work(time.Hour))
-		sleep(20 * time.Second)
+		faketime.Sleep(20 * time.Second)
 		require.ErrorIs(t, require.Receive(t, "OnError", errs), redlock.ErrNoQuorum)
 		require.ErrorIs(t, errOf(e.Leader(t.Context())), redlock.ErrNoQuorum)
 		n.each(func(node *fakeredis.Node) {
 			node.SetRole("master")
 			node.Start()
 		})
-		sleep(8 * time.Second)
+		faketime.Sleep(8 * time.Second)
 		require.Equal(t, "IsLeader", e.IsLeader(), true)
 	})
 }
@@ -138,7 +139,7 @@ func TestElection_Misconfigured(t *testing.T) {
 		n.nodes[1].Kill()
 		require.Equal(t, "error", run(), context.DeadlineExceeded)
 		n.nodes[1].Start()
-		sleep(time.Second) // the canceled attempt releases its key, which would make HSET fail
+		faketime.Sleep(time.Second) // the canceled attempt releases its key, which would make HSET fail
 		fault(n.nodes[2])
 		require.ErrorAs[*redlock.ConfigError](t, run())
 	})
@@ -152,7 +153,7 @@ func TestElection_Shutdown(t *testing.T) {
 		stopped := false
 		require.ErrorIs(t, e.Run(timeout(t, time.Second), func(ctx context.Context, _ *redlock.Lock) error {
 			<-ctx.Done()
-			sleep(time.Second)
+			faketime.Sleep(time.Second)
 			stopped = true
 			return nil
 		}), context.DeadlineExceeded)
@@ -171,10 +172,10 @@ func TestElection_Attempts(t *testing.T) {
 		e := recipes.NewElection(n.start(redlock.Config{Attempts: 1}).m, "leader")
 		errs := errorsOf(e)
 		campaign(t, e, work(time.Hour))
-		sleep(5 * time.Second)
+		faketime.Sleep(5 * time.Second)
 		require.Equal(t, "IsLeader while another process leads", e.IsLeader(), false)
 		require.NoError(t, leader.Unlock(t.Context()))
-		sleep(3 * roundTrip)
+		faketime.Sleep(3 * roundTrip)
 		require.Equal(t, "IsLeader", e.IsLeader(), true)
 		require.Equal(t, "reported errors", len(errs), 0)
 	})

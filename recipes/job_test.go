@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
@@ -42,7 +43,7 @@ func TestJob_EveryPeriod(t *testing.T) {
 				}
 				defer running.Store(false)
 				runs.Add(1)
-				sleep(10 * time.Millisecond)
+				faketime.Sleep(10 * time.Millisecond)
 				return nil
 			}
 		}
@@ -62,10 +63,10 @@ func TestJob_EveryPeriod(t *testing.T) {
 				kind := rng.IntN(8)
 				calls.Go(func() error {
 					if kind == 0 || i%7 == 0 { // every seventh period has only late triggers
-						sleep(late)
+						faketime.Sleep(late)
 						return errOf(j.RunAt(t.Context(), scheduled, count(&runs[i])))
 					}
-					sleep(stagger)
+					faketime.Sleep(stagger)
 					if _, err := j.Run(t.Context(), count(&runs[i])); err != nil || kind != 1 {
 						return err
 					}
@@ -79,7 +80,7 @@ func TestJob_EveryPeriod(t *testing.T) {
 					return nil
 				})
 			}
-			sleep(period)
+			faketime.Sleep(period)
 		}
 		require.NoError(t, calls.Wait())
 		for i := range runs {
@@ -92,7 +93,7 @@ func TestJob_EveryPeriod(t *testing.T) {
 // A failed run is not repeated. A manual run in the afternoon does not cancel the next night's.
 func TestJob_ManualRun(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
-		sleep(2 * time.Hour)
+		faketime.Sleep(2 * time.Hour)
 		at := func(ctx context.Context, call func(recipes.Job)) {
 			m := n.manager()
 			call(periodic(day, m))
@@ -103,13 +104,13 @@ func TestJob_ManualRun(t *testing.T) {
 			require.Equal(t, "ran", ran, true)
 			require.ErrorIs(t, err, errJob)
 		})
-		sleep(12 * time.Hour)
+		faketime.Sleep(12 * time.Hour)
 		at(t.Context(), func(j recipes.Job) {
 			wantStart(t, false)(j.Run(t.Context(), fail))
 			wantStart(t, true)(j.RunKey(t.Context(), "by hand", work(0)))
 			require.NoError(t, j.Manager.Do(t.Context(), j.Name, work(0)))
 		})
-		sleep(12 * time.Hour)
+		faketime.Sleep(12 * time.Hour)
 		at(t.Context(), func(j recipes.Job) { wantStart(t, true)(j.Run(t.Context(), work(0))) })
 		n.wantKeys("job:run:2000-01-01T00:00:00Z/24h0m0s job:run:2000-01-02T00:00:00Z/24h0m0s job:run:by hand")
 	})
@@ -120,9 +121,9 @@ func TestJob_Blocked(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		hung, other := periodic(time.Minute, n.manager()), periodic(time.Minute, n.manager())
 		done := background(func() error { return errOf(hung.Run(t.Context(), work(110*time.Second))) })
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		wantStart(t, false)(other.Run(t.Context(), fail))
-		sleep(time.Minute)
+		faketime.Sleep(time.Minute)
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithWait(0)}} {
 			ran, err := other.Run(t.Context(), fail, opts...)
 			require.Equal(t, "ran", ran, false)
@@ -164,7 +165,7 @@ func TestJob_Crash(t *testing.T) {
 		p := n.start(redlock.Config{})
 		crashing := recipes.Job{Manager: p.m, Name: "job"}
 		done := background(func() error { return errOf(crashing.RunKey(t.Context(), "1", work(day), redlock.WithTTL(ttl))) })
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		p.host.Crash()
 		j := recipes.Job{Manager: n.manager(), Name: "job"}
 		wantStart(t, false)(j.RunKey(t.Context(), "1", fail))
@@ -201,9 +202,9 @@ func TestJob_Outage(t *testing.T) {
 							}))
 						})
 					}
-					sleep(time.Duration(step)*roundTrip/2 + roundTrip/4)
+					faketime.Sleep(time.Duration(step)*roundTrip/2 + roundTrip/4)
 					n.each((*fakeredis.Node).Kill)
-					sleep(6 * time.Second)
+					faketime.Sleep(6 * time.Second)
 					n.each((*fakeredis.Node).Start)
 					require.NoError(t, triggers.Wait())
 					require.Equal(t, "runs", runs.Load(), 1)
@@ -220,10 +221,10 @@ func TestJob_Retention(t *testing.T) {
 		scheduled := time.Now()
 		wantStart(t, true)(j.RunAt(t.Context(), scheduled, work(0)))
 		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
-		sleep(time.Hour - time.Second)
+		faketime.Sleep(time.Hour - time.Second)
 		wantStart(t, false)(j.RunAt(t.Context(), scheduled.In(time.FixedZone("east", 3600)), fail))
 		wantStart(t, false)(j.RunKey(t.Context(), "key", fail))
-		sleep(3 * time.Second)
+		faketime.Sleep(3 * time.Second)
 		requirelock.ConfigError(t, errOf(j.RunAt(t.Context(), scheduled, fail)), "scheduled")
 		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
 	})
@@ -270,13 +271,13 @@ func TestJob_CutOff(t *testing.T) {
 			simulate(t, func(t *testing.T, n *network) {
 				p, other := n.start(redlock.Config{}), n.manager()
 				wantStart(t, true)(periodic(0, p.m).RunKey(t.Context(), "first", work(0)))
-				sleep(time.Second)
+				faketime.Sleep(time.Second)
 				var ran bool
 				done := background(func() (err error) {
 					ran, err = periodic(0, p.m).RunKey(t.Context(), "key", work(0))
 					return err
 				})
-				sleep(time.Duration(step)*roundTrip/2 + roundTrip/4)
+				faketime.Sleep(time.Duration(step)*roundTrip/2 + roundTrip/4)
 				n.each(func(node *fakeredis.Node) { p.host.Path(node).Blackhole(true) })
 				err := require.Receive(t, "the background call", done)
 				p.host.Crash()
@@ -354,9 +355,9 @@ func TestJob_CustomRetention(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		j := recipes.Job{Manager: n.manager(), Name: "job", Retention: time.Minute}
 		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
-		sleep(59 * time.Second)
+		faketime.Sleep(59 * time.Second)
 		wantStart(t, false)(j.RunKey(t.Context(), "key", fail))
-		sleep(2 * time.Second)
+		faketime.Sleep(2 * time.Second)
 		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
 	})
 }

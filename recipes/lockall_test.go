@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
@@ -28,7 +29,7 @@ func TestLockAll_Free(t *testing.T) {
 			names += lock.Resource()
 		}
 		require.Equal(t, "resources", names, "abcdefghij")
-		sleep(11 * time.Second)
+		faketime.Sleep(11 * time.Second)
 		require.NoError(t, g.Err())
 		require.NoError(t, g.Locks()[3].Unlock(t.Context()))
 		require.NoError(t, g.Unlock(t.Context()))
@@ -42,7 +43,7 @@ func TestLockAll_Waits(t *testing.T) {
 		b := n.hold("b")
 		m := n.manager()
 		done := background(func() error { return errOf(recipes.LockAll(t.Context(), m, abc)) })
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		n.wantKeys("a b")
 		require.NoError(t, b.Unlock(t.Context()))
 		require.NoError(t, require.Receive(t, "the background call", done))

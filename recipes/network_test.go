@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -92,14 +93,12 @@ func (n *network) each(f func(*fakeredis.Node)) {
 // wantKeys checks the space-separated lock keys of every node, once pending releases have arrived.
 func (n *network) wantKeys(keys string) {
 	n.t.Helper()
-	sleep(5 * roundTrip)
+	faketime.Sleep(5 * roundTrip)
 	for _, node := range n.nodes {
 		locks := slices.DeleteFunc(node.Keys(), func(key string) bool { return strings.Contains(key, "}:queue:") })
 		require.Equal(n.t, "keys", strings.Join(locks, " "), keys)
 	}
 }
-
-func sleep(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // fake time
 
 func background(f func() error) <-chan error {
 	result := make(chan error, 1)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
@@ -59,15 +60,15 @@ func TestOnce_EveryPeriod(t *testing.T) {
 			for _, m := range managers {
 				late := s.skew * time.Duration(rng.IntN(3)) / 2
 				calls.Go(func() error {
-					sleep(late)
+					faketime.Sleep(late)
 					return errOf(every(period, m).Do(t.Context(), func(context.Context, *redlock.Lock) error {
 						runs[i].Add(1)
-						sleep(time.Millisecond)
+						faketime.Sleep(time.Millisecond)
 						return nil
 					}))
 				})
 			}
-			sleep(period)
+			faketime.Sleep(period)
 		}
 		require.NoError(t, calls.Wait())
 		for i := range runs {
@@ -100,11 +101,11 @@ func TestOnce_Crash(t *testing.T) {
 		for _, period := range []time.Duration{time.Second, 8 * time.Second} {
 			p := n.start(cfg)
 			done := background(func() error { return errOf(every(period, p.m).Do(t.Context(), work(time.Hour))) })
-			sleep(period)
+			faketime.Sleep(period)
 			p.host.Crash()
 			wantStart(t, true)(every(period, n.start(cfg).m).Do(t.Context(), work(0)))
 			require.ErrorIs(t, require.Receive(t, "the background call", done), redlock.ErrExpired)
-			sleep(period)
+			faketime.Sleep(period)
 		}
 	})
 }
@@ -115,7 +116,7 @@ func TestOnce_Failure(t *testing.T) {
 	simulateEach(t, configs, func(t *testing.T, n *network, cfg redlock.Config) {
 		m := n.start(cfg).m
 		ran, err := every(time.Minute, m).Do(t.Context(), func(context.Context, *redlock.Lock) error {
-			sleep(20 * time.Second)
+			faketime.Sleep(20 * time.Second)
 			return redlock.ErrTaken // must not be mistaken for another caller's period
 		})
 		require.Equal(t, "ran", ran, true)
@@ -123,9 +124,9 @@ func TestOnce_Failure(t *testing.T) {
 		require.NoError(t, m.Close(t.Context()))
 		n.wantKeys("job:period")
 		other := every(time.Minute, n.manager())
-		sleep(19 * time.Second)
+		faketime.Sleep(19 * time.Second)
 		wantStart(t, false)(other.Do(t.Context(), work(0)))
-		sleep(2 * time.Second)
+		faketime.Sleep(2 * time.Second)
 		wantStart(t, true)(other.Do(t.Context(), work(0)))
 	})
 }
@@ -167,13 +168,13 @@ func TestOnce_RestartGuard(t *testing.T) {
 		second := first
 		second.Manager = n.start(cfg).m
 		done := background(func() error { return errOf(first.Do(t.Context(), work(time.Hour))) })
-		sleep(15 * time.Second)
+		faketime.Sleep(15 * time.Second)
 		wantStart(t, false)(second.Do(t.Context(), work(0)))
 		n.each((*fakeredis.Node).StartEmpty)
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		require.ErrorIs(t, errOf(second.Do(t.Context(), fail)), redlock.ErrNoQuorum)
 		require.ErrorIs(t, require.Receive(t, "the background call", done), redlock.ErrNotHeld)
-		sleep(10 * time.Second)
+		faketime.Sleep(10 * time.Second)
 		wantStart(t, true)(second.Do(t.Context(), work(0)))
 	})
 }
@@ -194,7 +195,7 @@ func TestOnce_Errors(t *testing.T) {
 		n.each((*fakeredis.Node).Kill)
 		require.ErrorIs(t, errOf(once.Do(t.Context(), fail)), redlock.ErrNoQuorum)
 		n.each((*fakeredis.Node).Start)
-		sleep(2 * time.Second)
+		faketime.Sleep(2 * time.Second)
 		wantStart(t, true)(once.Do(t.Context(), work(0)))
 	})
 }
@@ -231,12 +232,12 @@ func TestOnce_ShorterPeriod(t *testing.T) {
 		wantStart(t, true)(every(24*time.Hour, n.manager()).Do(t.Context(), work(0)))
 		managers := []*redlock.Manager{n.manager(), n.manager(), n.manager()}
 		for range 3 {
-			sleep(time.Minute)
+			faketime.Sleep(time.Minute)
 			var runs atomic.Int32
 			var calls sync.WaitGroup
 			for i, m := range managers {
 				calls.Go(func() {
-					sleep(time.Duration(i) * roundTrip)
+					faketime.Sleep(time.Duration(i) * roundTrip)
 					if ran, err := every(time.Minute, m).Do(t.Context(), work(0)); ran && err == nil {
 						runs.Add(1)
 					}
@@ -256,7 +257,7 @@ func TestOnce_Wait(t *testing.T) {
 		start := time.Now()
 		require.ErrorIs(t, errOf(once.Run(t.Context(), fail, redlock.WithWait(5*time.Second))), recipes.ErrBlocked)
 		require.Between(t, "wait", time.Since(start), 5*time.Second, 6*time.Second)
-		sleep(time.Minute)
+		faketime.Sleep(time.Minute)
 		time.AfterFunc(50*time.Second, func() { previous.Unlock(t.Context()) })
 		wantStart(t, true)(once.Do(t.Context(), work(0), redlock.WithWait(time.Hour)))
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
@@ -54,7 +55,7 @@ func TestRecipes_Settings(t *testing.T) {
 		m := n.admitted(cfg)
 		for _, run := range []recipe{asLeader, inGroup, withPermit, inPeriod} {
 			require.Equal(t, "error", run(timeout(t, time.Minute), m, func(ctx context.Context, lock *redlock.Lock) error {
-				sleep(4 * time.Second)
+				faketime.Sleep(4 * time.Second)
 				require.NoError(t, ctx.Err())
 				require.Equal(t, "fenced", lock.Fence() > 0, true)
 				return errJob
@@ -79,7 +80,7 @@ func TestRecipes_NoStarvation(t *testing.T) {
 		})
 		t.Cleanup(func() { require.ErrorIs(t, require.Receive(t, "the background call", done), context.Canceled) })
 		for _, waiter := range []*redlock.Manager{far.m, near, far.m} {
-			sleep(250 * time.Millisecond)
+			faketime.Sleep(250 * time.Millisecond)
 			served := false
 			require.NoError(t, run(timeout(t, 500*time.Millisecond), waiter, func(context.Context, *redlock.Lock) error {
 				served = true

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
@@ -35,7 +36,7 @@ func TestSemaphore_Limit(t *testing.T) {
 			callers.Go(func() error { return errOf(s.TryAcquire(t.Context())) })
 		}
 		require.NoError(t, callers.Wait())
-		sleep(11 * time.Second)
+		faketime.Sleep(11 * time.Second)
 		n.wantKeys("s:0 s:1 s:2 s:3")
 		s := semaphore(t, n.manager(), 4)
 		n.nodes[0].Kill()
@@ -158,10 +159,10 @@ func (l load) run(t *testing.T, n *network) (share, requests float64) {
 			})
 		}
 	}
-	sleep(length / 2)
+	faketime.Sleep(length / 2)
 	jobs.Store(0)
 	sent.Store(0)
-	sleep(length / 2)
+	faketime.Sleep(length / 2)
 	share, requests = float64(jobs.Load())/float64(4*l.permits), float64(sent.Load())/float64(jobs.Load())
 	workers.Wait()
 	return share, requests
@@ -204,7 +205,7 @@ func TestSemaphore_ManyPermits(t *testing.T) {
 		occupy(permits/2, permits)
 		before, goroutines := requests(), runtime.NumGoroutine()
 		done := background(func() error { return s.Do(t.Context(), work(0)) })
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		if sent, started := requests()-before, runtime.NumGoroutine()-goroutines; sent > 25 || started > 50 {
 			t.Errorf("a second of waiting took %d requests and %d goroutines, want at most 25 and 50", sent, started)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
@@ -59,7 +60,7 @@ func TestSimulation(t *testing.T) {
 		time.AfterFunc(upTo(faults, faultPhase), processes[0].host.Crash)
 		for time.Until(s.end) > 2*simTTL {
 			s.inject(faults, processes[faults.IntN(len(processes))])
-			sleep(upTo(faults, 3*time.Second))
+			faketime.Sleep(upTo(faults, 3*time.Second))
 		}
 		workers.Wait()
 		for _, section := range []string{"leader", "s", "job"} {
@@ -128,9 +129,9 @@ func (s *simulation) repeat(p process, name string, call func(context.Context) e
 	ctx := timeout(s.t, 4*faultPhase) // reached only in a deadlock
 	for time.Now().Before(s.end) && !p.host.Crashed() {
 		call(ctx)
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 	}
-	sleep(time.Until(s.end) + 3*simTTL)
+	faketime.Sleep(time.Until(s.end) + 3*simTTL)
 	if p.host.Crashed() {
 		p.m.Close(timeout(s.t, 0))
 	} else if err := call(ctx); err != nil {

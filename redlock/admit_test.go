@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -34,9 +35,9 @@ func TestAdmit_StalledMajority(t *testing.T) {
 		each(r.nodes[:2], func(n *fakeredis.Node) { n.Stall(true) })
 		m := r.newManager(guardAndTTL(time.Minute, ""))
 		go m.Admit(t.Context())
-		advance(800 * time.Millisecond)
+		faketime.Advance(800 * time.Millisecond)
 		each(r.nodes[:2], func(n *fakeredis.Node) { n.StartEmpty(); n.Stall(false) })
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		r.requireExclusion(l, m)
 	})
 }
@@ -47,9 +48,9 @@ func TestAdmit_FarNode(t *testing.T) {
 	bubble(t, 3, guardAndTTL(time.Hour, ""), func(t *testing.T, r *rig) {
 		r.nodes[2].SetDelay(70*time.Millisecond, 70*time.Millisecond)
 		require.NoError(t, r.Admit(t.Context()))
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		r.mustLock(r.Manager, "a")
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("a", 3)
 	})
 }
@@ -63,13 +64,13 @@ func TestAdmit_LaterRestart(t *testing.T) {
 		fault(r.nodes[0])
 		admitted := make(chan error)
 		go func() { admitted <- r.Admit(t.Context()) }()
-		advance(300 * time.Millisecond)
+		faketime.Advance(300 * time.Millisecond)
 		r.nodes[0].Blackhole(false)
 		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
 		<-admitted
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		requireNoQuorum(r, r.Manager)
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		r.mustLock(r.Manager, "a")
 	})
 }

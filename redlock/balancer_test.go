@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -21,10 +22,10 @@ func TestBalancer_Temporary(t *testing.T) {
 		r.connect()
 		leadInTurn(leads, 0, 3)
 		r.nodes[0].KillClients()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		require.ErrorAs[*redlock.ConfigError](t, r.Ping(t.Context()))
 		leadTo(leads, 3)
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		r.connect()
 	})
 }
@@ -60,12 +61,12 @@ func TestBalancer_FirstUse(t *testing.T) {
 			if _, err := m.TryLock(t.Context(), "a"); err == nil || !strings.Contains(err.Error(), "load balancer") {
 				t.Fatalf("TryLock = %v, want an error about the load balancer", err)
 			}
-			advance(time.Second)
+			faketime.Advance(time.Second)
 		}
 		r.requireKeys("a", 0)
 
 		r.nodes[1].SetRole("slave")
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		require.NoError(t, m.Ping(t.Context()))
 	})
 }

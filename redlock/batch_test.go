@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -94,7 +95,7 @@ func (r *batchRig) atOnce(locks []*redlock.Lock, f func(*redlock.Lock) error) []
 	for i, lock := range locks {
 		callers.Go(func() { errs[i] = f(lock) })
 	}
-	advance(rtt)
+	faketime.Advance(rtt)
 	resume()
 	callers.Wait()
 	synctest.Wait()
@@ -138,9 +139,9 @@ func TestBatch_Notifies(t *testing.T) {
 		locks, other := r.lockMany(), r.newManager(r.config())
 		require.NoError(t, other.Ping(t.Context())) // a manager subscribes only on connected nodes
 		won := r.lockAsync(other, "9")
-		advance(rtt)
+		faketime.Advance(rtt)
 		require.NoError(t, errors.Join(r.unlockAtOnce(locks)...))
-		advance(rtt)
+		faketime.Advance(rtt)
 		require.Equal(t, "waiters with the lock", len(won), 1)
 		r.requireBatch(true)
 	})
@@ -153,7 +154,7 @@ func TestBatch_KeyOrder(t *testing.T) {
 		unlockAnd := func(next func(*redlock.Lock) error) error {
 			return r.atOnce([]*redlock.Lock{r.mustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
 				go lock.Unlock(t.Context())
-				sleep(rtt / 2)
+				faketime.Sleep(rtt / 2)
 				return next(lock)
 			})[0]
 		}
@@ -179,7 +180,7 @@ func TestBatch_Failure(t *testing.T) {
 				return a
 			})
 			err := r.unlockAtOnce(locks)[0]
-			advance(5 * time.Second)
+			faketime.Advance(5 * time.Second)
 			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("reply %q: Unlock = %v and the keys are %q, want ErrNoQuorum and none", reply, err, left)
 			}

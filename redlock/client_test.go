@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -101,7 +102,7 @@ func useLocks(r *rig, m *redlock.Manager, held func()) {
 		require.NoError(r.t, err)
 		held()
 		r.mustUnlock(lock)
-		advance(3 * time.Second) // an idle connection may return to the pool
+		faketime.Advance(3 * time.Second) // an idle connection may return to the pool
 	}
 }
 
@@ -145,10 +146,10 @@ func TestClient_ServerReturns(t *testing.T) {
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		r.clearFaults(0)
 		r.clearFaults(1)
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 0)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
@@ -162,7 +163,7 @@ func TestClient_DialerHangs(t *testing.T) {
 		var hangs atomic.Bool
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			if hangs.Load() { // it ignores ctx
-				sleep(5 * time.Second)
+				faketime.Sleep(5 * time.Second)
 			}
 			return r.net.DialContext(ctx, network, address)
 		}
@@ -189,11 +190,11 @@ func TestClient_Replica(t *testing.T) {
 		r.nodes[0].SetRole("slave")
 		r.nodes[0].Start()
 		r.nodes[1].Kill()
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		r.nodes[0].SetRole("master")
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		r.mustLock(r.Manager, "b")
 	})
 }
@@ -236,7 +237,7 @@ func TestClient_SilentServer(t *testing.T) {
 		r.nodes[0].Pause()
 		_, err := m.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		require.Between(t, "connections of the pool", client.PoolStats().TotalConns, 0, 1)
 	})
 }
@@ -315,7 +316,7 @@ func TestClient_PrefixHook(t *testing.T) {
 		for i := range 50 { // concurrent releases may be batched
 			lock := r.mustLock(m, fmt.Sprint("job", i))
 			callers.Go(func() {
-				sleep(time.Second)
+				faketime.Sleep(time.Second)
 				if err := lock.Unlock(t.Context()); err != nil {
 					t.Errorf("Unlock = %v, want nil", err)
 				}
@@ -364,7 +365,7 @@ func TestClient_InterferingHook(t *testing.T) {
 		_, _ = m.TryLock(t.Context(), "free") // its grant must not count for the first call
 		callers.Wait()
 		active.Store(false)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		r.mustUnlock(r.mustLock(m, "job"))
 	})
 }
@@ -378,7 +379,7 @@ func TestClient_Reconnect(t *testing.T) {
 		r.nodes[0].Kill()
 		r.nodes[0].Start()
 		_ = m.Ping(r.t.Context()) // may find the broken connection
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		r.mustUnlock(lock)
 		r.requireKeys("job", 0)
 	})
@@ -431,7 +432,7 @@ func TestClient_NoReadTimeout(t *testing.T) {
 			require.NoError(t, r.Do(t.Context(), "b", noWork))
 			dropConnections(r.nodes...)
 			_ = r.Do(t.Context(), "a", noWork)
-			sleep(time.Minute)
+			faketime.Sleep(time.Minute)
 		}
 		r.nodes[0].KillClients()
 	})
@@ -450,7 +451,7 @@ func TestClient_KeyOrder(t *testing.T) {
 			return a
 		})
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
-		advance(100 * time.Millisecond)
+		faketime.Advance(100 * time.Millisecond)
 		r.requireKeys("a", 0)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -77,7 +78,7 @@ func TestClose_CallsInProgress(t *testing.T) {
 				}
 			})
 		}
-		advance(20 * time.Millisecond)
+		faketime.Advance(20 * time.Millisecond)
 		require.NoError(t, r.Close(t.Context()))
 		ended.Wait()
 		for _, resource := range []string{"a", "b", "held"} {
@@ -96,7 +97,7 @@ func TestClose_Deadline(t *testing.T) {
 		start := time.Now()
 		second := make(chan time.Duration, 1)
 		go func() {
-			sleep(time.Millisecond)
+			faketime.Sleep(time.Millisecond)
 			if err := r.Close(context.Background()); err != nil {
 				t.Errorf("the second Close = %v, want nil", err)
 			}
@@ -122,7 +123,7 @@ func TestClose_CanceledBehindCommand(t *testing.T) {
 		synctest.Wait()
 		_ = r.Close(canceledContext(t))
 		<-asking
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("a", 0)
 	})
 }
@@ -157,7 +158,7 @@ func TestClose_BlockedUserCode(t *testing.T) {
 			"a hook": func() *redlock.Manager {
 				m := r.newManager(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Lost: func(redlock.LockEvent) { <-done }}))
 				r.mustLock(m, "b", redlock.WithTTL(time.Second))
-				advance(2 * time.Second)
+				faketime.Advance(2 * time.Second)
 				return m
 			},
 		} {
@@ -191,7 +192,7 @@ func TestClose_NoDeadline(t *testing.T) {
 					}
 					r.mustLock(r.Manager, "a", opts...)
 					fault(r)
-					advance(time.Second)
+					faketime.Advance(time.Second)
 					ctx, cancel := context.WithCancel(t.Context()) // without a deadline
 					defer time.AfterFunc(time.Minute, cancel).Stop()
 					start := time.Now()
@@ -276,7 +277,7 @@ func TestClose_RacingExpiry(t *testing.T) {
 		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 			old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
 			successor := resumeElsewhere(r, old)
-			sleep(time.Until(old.Until())) // its timer is due at this moment, too
+			faketime.Sleep(time.Until(old.Until())) // its timer is due at this moment, too
 			require.NoError(t, r.Close(t.Context()))
 			require.ErrorIs(t, old.Err(), redlock.ErrExpired)
 			r.requireKeys("a", 3)
@@ -296,11 +297,11 @@ func TestClose_ReusedToken(t *testing.T) {
 		r.connect()
 		r.nodes[2].Pause()
 		r.mustUnlock(r.mustLock(r.Manager, "b"))
-		advance(6 * time.Second) // the connection is given up
+		faketime.Advance(6 * time.Second) // the connection is given up
 		r.nodes[2].Resume()
-		advance(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		r.connect()
-		advance(12 * time.Second) // what was sent on it has expired
+		faketime.Advance(12 * time.Second) // what was sent on it has expired
 		r.nodes[2].SetDelay(5*time.Millisecond, 5*time.Millisecond)
 		for range 2 {
 			r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute)))
@@ -317,7 +318,7 @@ func TestClose_SilentSentinels(t *testing.T) {
 		for _, f := range fakes {
 			f.Pause()
 		}
-		advance(1050 * time.Millisecond) // a query is in flight
+		faketime.Advance(1050 * time.Millisecond) // a query is in flight
 		require.NoError(t, r.Close(canceledContext(t)))
 	})
 }
@@ -329,7 +330,7 @@ func TestClose_TokenBehindCommand(t *testing.T) {
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(2*time.Second))
 		r.setRoundTrip(150 * time.Millisecond)
 		go r.IsLocked(t.Context(), l.Resource())
-		sleep(time.Millisecond)
+		faketime.Sleep(time.Millisecond)
 		require.NoError(t, r.Close(context.Background()))
 		r.requireKeys("a", 0)
 	})
@@ -352,13 +353,13 @@ func TestClose_CanceledWorkers(t *testing.T) {
 					var jobs atomic.Int64
 					job := func(ctx context.Context, _ *redlock.Lock) error {
 						jobs.Add(1)
-						sleep(rtt)
+						faketime.Sleep(rtt)
 						return ctx.Err()
 					}
 					var workers sync.WaitGroup
 					for i := range 16 {
 						workers.Go(func() {
-							sleep(time.Duration(i) * rtt / 16)
+							faketime.Sleep(time.Duration(i) * rtt / 16)
 							for ctx.Err() == nil {
 								if err := r.Do(ctx, fmt.Sprint("job", i), job, opts...); err != nil && ctx.Err() == nil {
 									t.Errorf("Do = %v before the cancellation, want nil", err)
@@ -367,7 +368,7 @@ func TestClose_CanceledWorkers(t *testing.T) {
 							}
 						})
 					}
-					sleep(5*rtt + time.Duration(step)*rtt/2)
+					faketime.Sleep(5*rtt + time.Duration(step)*rtt/2)
 					cancel()
 					require.NoError(t, r.Close(t.Context()))
 					workers.Wait()
@@ -403,7 +404,7 @@ func TestClose_HungNode(t *testing.T) {
 				require.NoError(t, r.Close(t.Context()))
 				require.Between(t, "elapsed time", time.Since(start), 0, 250*time.Millisecond)
 				r.nodes[2].Resume()
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				r.requireKeys("a", 0)
 			})
 		})
@@ -421,9 +422,9 @@ func TestClose_AfterStall(t *testing.T) {
 					r.connect()
 					r.nodes[2].Pause()
 					r.mustUnlock(r.mustLock(r.Manager, "a", append(opts, redlock.WithTTL(time.Minute))...))
-					advance(stall)
+					faketime.Advance(stall)
 					r.nodes[2].Resume()
-					advance(7 * time.Second) // the keys of a token are collected
+					faketime.Advance(7 * time.Second) // the keys of a token are collected
 					r.requireKeys("a", 0)
 					require.NoError(t, r.Close(t.Context()))
 				})
@@ -460,7 +461,7 @@ func TestClose_RetiredKey(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{DropReply: true})
 		_ = lock.Unlock(t.Context())
-		advance(6 * time.Second)
+		faketime.Advance(6 * time.Second)
 		if err := r.Close(t.Context()); err == nil || r.nodes[0].PTTL("a") <= 0 {
 			t.Errorf("Close = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
 		}
@@ -487,9 +488,9 @@ func TestClose_AbandonedKeys(t *testing.T) {
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
 		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		each(r.nodes[:2], (*fakeredis.Node).Resume)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		r.requireKeys("a", 2)
 		if err := r.Close(t.Context()); !strings.HasSuffix(fmt.Sprint(err), nodeAddress(0)+", "+nodeAddress(1)) {
 			t.Errorf("Close = %v, want an error that ends with the two nodes", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -60,7 +61,7 @@ func onClusters(t *testing.T, f func(t *testing.T, c *clusterRig)) {
 }
 
 func newClusterRig(t *testing.T, kind clusterKind) *clusterRig {
-	t.Cleanup(func() { sleep(10 * time.Second) }) // go-redis does not wait for its background dials
+	t.Cleanup(func() { faketime.Sleep(10 * time.Second) }) // go-redis does not wait for its background dials
 	c := &clusterRig{t: t, net: fakeredis.NewNet(), kind: kind}
 	c.Cluster = c.net.StartCluster(t, 3)
 	for _, shard := range c.Shards() {
@@ -129,7 +130,7 @@ func (c *clusterRig) mustLock(m *redlock.Manager, resource string, opts ...redlo
 var clusterEvents = map[string]func(c *clusterRig){
 	"restart": func(c *clusterRig) {
 		c.home.Master().Kill()
-		advance(outage)
+		faketime.Advance(outage)
 		c.home.Master().Start()
 	},
 	"planned-failover": func(c *clusterRig) { c.home.Failover() },
@@ -144,7 +145,7 @@ var clusterEvents = map[string]func(c *clusterRig){
 	"moved-name": func(c *clusterRig) {
 		c.home.Failover()
 		c.home.SwapAddresses()
-		advance(outage)
+		faketime.Advance(outage)
 		c.net.Redirect(c.home.Replica().Address(), c.home.Master())
 		c.net.Redirect(c.home.Master().Address(), c.home.Replica())
 	},
@@ -153,7 +154,7 @@ var clusterEvents = map[string]func(c *clusterRig){
 	"scaled-in": func(c *clusterRig) {
 		added := c.addShard()
 		c.Migrate(slotTag, added).Finish()
-		advance(5 * time.Second) // a renewal makes even the idle manager follow the slot
+		faketime.Advance(5 * time.Second) // a renewal makes even the idle manager follow the slot
 		c.Migrate(slotTag, c.home).Finish()
 		c.RemoveShard(added)
 	},
@@ -165,16 +166,16 @@ var clusterEvents = map[string]func(c *clusterRig){
 	},
 	"paused-writes": func(c *clusterRig) {
 		unpause := pauseWrites(c.home.Master())
-		advance(outage)
+		faketime.Advance(outage)
 		unpause()
 	},
 }
 
 // electReplica replaces a master that has stopped replying, in the steps of a real failover.
 func (c *clusterRig) electReplica() {
-	advance(outage / 2)
+	faketime.Advance(outage / 2)
 	c.home.MarkFailed()
-	advance(outage / 2)
+	faketime.Advance(outage / 2)
 	c.home.Failover()
 }
 
@@ -280,7 +281,7 @@ func TestCluster_FrozenShard(t *testing.T) {
 			failed <- err
 		}()
 		for i := range 50 {
-			advance(callInterval)
+			faketime.Advance(callInterval)
 			start := time.Now()
 			c.mustLock(m, fmt.Sprint(elsewhere, i))
 			require.Between(t, "the time to acquire on another shard", time.Since(start), rtt, 5*rtt)
@@ -314,9 +315,9 @@ func TestCluster_WaiterFollowsSlot(t *testing.T) {
 		waiter := c.newManager()
 		served := make(chan error, 1)
 		go func() { served <- waiter.Do(t.Context(), slotTag, noWork) }()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		c.Migrate(slotTag, c.other).Finish()
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 
 		require.NoError(t, lock.Unlock(t.Context()))
 		released := time.Now()

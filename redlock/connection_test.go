@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -21,7 +22,7 @@ import (
 func TestConnection_OnePerNode(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
 			require.Equal(t, "connections before the first use", len(node.Conns()), 0)
 		})
@@ -56,7 +57,7 @@ func TestConnection_ClosedByServer(t *testing.T) {
 		each(r.nodes, closes)
 		for _, idle := range []time.Duration{10 * time.Second, 1500 * time.Millisecond} {
 			r.connect()
-			advance(idle)
+			faketime.Advance(idle)
 			each(r.nodes, closes)
 			synctest.Wait()
 			lock := r.mustLock(r.Manager, "a")
@@ -73,7 +74,7 @@ func TestConnection_Silent(t *testing.T) {
 		r.connect()
 		silent := r.nodes[0].Conns()[0]
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action { return fakeredis.Action{Drop: c.Conn == silent} })
-		advance(15 * time.Second)
+		faketime.Advance(15 * time.Second)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
 	})
@@ -96,10 +97,10 @@ func TestConnection_NodeReturns(t *testing.T) {
 					}
 				}
 				fault(r.nodes[1])
-				advance(17 * time.Second)
+				faketime.Advance(17 * time.Second)
 				r.nodes[1].SetMaxClients(0)
 				r.clearFaults(1)
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				r.mustLock(r.Manager, "a")
 				r.requireKeys("a", 3)
 			})
@@ -120,9 +121,9 @@ func TestConnection_FullBuffer(t *testing.T) {
 		if took, more := time.Since(start), runtime.NumGoroutine()-goroutines; took != 0 || more > 2 {
 			t.Errorf("500 locks took %v and added %d goroutines, want no time and at most 2", took, more)
 		}
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		r.nodes[0].Blackhole(false)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
 	})
@@ -151,7 +152,7 @@ func TestConnection_UnexpectedReply(t *testing.T) {
 				} else {
 					require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				}
-				advance(3 * time.Second)
+				faketime.Advance(3 * time.Second)
 				if ids := r.nodes[0].Conns(); len(ids) != 1 || ids[0] == first {
 					t.Errorf("connections = %v, want one other than %d", ids, first)
 				}
@@ -196,7 +197,7 @@ func TestConnection_DistantNodes(t *testing.T) {
 					r.setRoundTrip(roundTrip)
 					ttl := redlock.WithTTL(500 * time.Millisecond)
 					r.mustUnlock(r.mustLock(r.Manager, "a", ttl, opt))
-					advance(4 * roundTrip) // a node that connected late may still have to release
+					faketime.Advance(4 * roundTrip) // a node that connected late may still have to release
 					start := time.Now()
 					r.mustLock(r.Manager, "a", ttl, opt)
 					require.Equal(t, "elapsed time", time.Since(start), roundTrip)
@@ -230,7 +231,7 @@ func TestConnection_Replaced(t *testing.T) {
 		},
 		"just back": func(r *rig) {
 			each(r.nodes, (*fakeredis.Node).Kill)
-			advance(200 * time.Millisecond)
+			faketime.Advance(200 * time.Millisecond)
 			each(r.nodes, (*fakeredis.Node).Start)
 		},
 	} {
@@ -250,12 +251,12 @@ func TestConnection_DeadSubscription(t *testing.T) {
 	bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.newManager(redlock.Config{TTL: time.Hour}), "a")
 		won := r.lockAsync(r.Manager, "a", redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		subscription := slices.Max(r.nodes[0].Conns())
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			return fakeredis.Action{DropReply: c.Conn == subscription}
 		})
-		advance(12 * time.Second)
+		faketime.Advance(12 * time.Second)
 		r.mustUnlock(lock)
 		require.Equal(t, "waiters with the lock", len(won), 1)
 	})
@@ -306,9 +307,9 @@ func TestConnection_SlowRedial(t *testing.T) {
 		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: slowly}}})
 		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
 		r.nodes[0].Kill()
-		advance(1500 * time.Millisecond)
+		faketime.Advance(1500 * time.Millisecond)
 		r.nodes[0].Start()
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		require.NoError(t, lock.Err())
 	})
 }
@@ -337,7 +338,7 @@ func TestConnection_RefusedCommands(t *testing.T) {
 		r.nodes[0].FailWith("evalsha", "MOVED 1 10.0.0.1:6379")
 		_ = lock.Unlock(t.Context())
 		before := countCommands(r.nodes[0], "PING")
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		require.Between(t, "handshakes in 5s", countCommands(r.nodes[0], "PING")-before, 1, 55)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -25,7 +26,7 @@ func TestDetach_KeepsKeys(t *testing.T) {
 				successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
 				require.NoError(t, err)
 				require.NoError(t, r.Close(t.Context()))
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				r.requireKeys("a", 3)
 				r.mustUnlock(successor)
 				r.requireKeys("a", 0)
@@ -43,13 +44,13 @@ func TestDetach_AcquireInDoubt(t *testing.T) {
 		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"))
 		r.mustUnlock(first)
 		second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"))
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		require.NoError(t, second.Detach())
 		r.nodes[2].Resume()
 		r.nodes[2].Set("a", "mine", time.Minute) // as a repair by its successor would
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 3)
-		advance(time.Minute) // else Close reports the key, which may be that of the first lock
+		faketime.Advance(time.Minute) // else Close reports the key, which may be that of the first lock
 	})
 }
 
@@ -62,7 +63,7 @@ func TestDetach_NoExpirySlowNode(t *testing.T) {
 		lock, err := r.TryLock(t.Context(), "a", redlock.WithNoExpiry())
 		require.NoError(t, err)
 		require.NoError(t, lock.Detach())
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		r.requireKeys("a", 3)
 	})
 }
@@ -72,7 +73,7 @@ func TestDetach_EndedLock(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		advance(lock.TTL())
+		faketime.Advance(lock.TTL())
 		require.ErrorIs(t, lock.Detach(), redlock.ErrExpired)
 	})
 }

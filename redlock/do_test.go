@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -29,7 +30,7 @@ func loopDo(r *rig, callers int) *atomic.Int64 {
 				err := r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
 					ran = true
 					turns.Add(1)
-					sleep(20 * time.Millisecond)
+					faketime.Sleep(20 * time.Millisecond)
 					return nil
 				})
 				if !ran && r.t.Context().Err() == nil {
@@ -66,7 +67,7 @@ func TestDo_Releases(t *testing.T) {
 			outcome{returned: true},
 		},
 		"outlives ctx": {
-			func(context.Context, *redlock.Lock) error { sleep(2 * time.Minute); return nil },
+			func(context.Context, *redlock.Lock) error { faketime.Sleep(2 * time.Minute); return nil },
 			outcome{returned: true},
 		},
 		"panics": {
@@ -109,7 +110,7 @@ func TestDo_Renews(t *testing.T) {
 		start := time.Now()
 		require.NoError(t, r.Do(withTimeout(t, 10*time.Second), "a", func(ctx context.Context, lock *redlock.Lock) error {
 			for range 60 {
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				require.NoError(t, lock.Err())
 			}
 			require.ErrorIs(t, ctx.Err(), context.DeadlineExceeded)
@@ -158,7 +159,7 @@ func TestDo_Nested(t *testing.T) {
 					}
 				})
 			}
-			advance(time.Second)
+			faketime.Advance(time.Second)
 			require.Equal(t, "calls that ran inside the outer Do", waited.Load(), 0)
 			return r.Do(ctx, "c", noWork)
 		}))
@@ -183,7 +184,7 @@ func TestDo_Fairness(t *testing.T) {
 				require.NoError(t, far.Ping(t.Context()))
 				turns := loopDo(r, callers)
 				for range 5 {
-					advance(110 * time.Millisecond)
+					faketime.Advance(110 * time.Millisecond)
 					before := turns.Load()
 					require.NoError(t, far.Do(withTimeout(t, 5*time.Second), "a", noWork))
 					what := fmt.Sprintf("turns waited %v away from %d callers", distance, callers)
@@ -202,7 +203,7 @@ func TestDo_PassiveSubscriber(t *testing.T) {
 		monitor := r.newClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
 		defer monitor.Close()
 		turns := loopDo(r, 1)
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		require.Between(t, "turns", turns.Load(), 400, 501)
 	})
 }
@@ -249,7 +250,7 @@ func TestDo_IgnoreReleaseError(t *testing.T) {
 	cases := map[string]error{"succeeds": nil, "fails": errWork}
 	forEachCase(t, 3, redlock.Config{}, cases, func(t *testing.T, r *rig, want error) {
 		loseLock := func(context.Context, *redlock.Lock) error {
-			advance(rtt) // until every node has the key
+			faketime.Advance(rtt) // until every node has the key
 			each(r.nodes, (*fakeredis.Node).FlushAll)
 			return want
 		}

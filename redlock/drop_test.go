@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -25,7 +26,7 @@ func newUnownedManager(r *rig, cfg redlock.Config, opts ...redlock.Option) *redl
 func collectUntil(done func() bool) bool {
 	for range 60 {
 		runtime.GC()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		if done() {
 			return true
 		}
@@ -85,11 +86,11 @@ func TestDrop_Subscription(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		m := r.newManager(redlock.Config{})
 		r.mustUnlock(r.mustLock(m, "a"))
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		before := countConnections(r)
 		for i, want := range []int{0, 3} {
 			waitBehindKey(r, m, time.Second)
-			advance(100*time.Millisecond + time.Duration(i)*10*time.Second)
+			faketime.Advance(100*time.Millisecond + time.Duration(i)*10*time.Second)
 			if got := countConnections(r) - before; got != want {
 				t.Errorf("wait %d has left %d connections, want %d", i+1, got, want)
 			}

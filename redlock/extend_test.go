@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -19,7 +20,7 @@ func TestExtend_ResetsTTL(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		advance(6 * time.Second)
+		faketime.Advance(6 * time.Second)
 		require.NoError(t, lock.Extend(t.Context(), 0))
 		require.Equal(t, "Remaining", lock.Remaining(), 10*time.Second-102*time.Millisecond)
 		require.NoError(t, lock.Extend(t.Context(), time.Minute))
@@ -28,7 +29,7 @@ func TestExtend_ResetsTTL(t *testing.T) {
 			require.Equal(t, "PTTL", node.PTTL("a"), time.Minute)
 			require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
 		})
-		advance(lock.Remaining())
+		faketime.Advance(lock.Remaining())
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 	})
 }
@@ -59,7 +60,7 @@ func TestExtend_KeepsLongerTTL(t *testing.T) {
 	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
+		faketime.Advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
 		want := r.nodes[0].PTTL("a")
 		before := r.commandCount()
 		require.NoError(t, lock.Extend(t.Context(), time.Second))
@@ -76,7 +77,7 @@ func TestExtend_EndedLock(t *testing.T) {
 	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
 		expired, released := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
 		r.mustUnlock(released)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		each(r.nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
 		_, asked := expired.IsHeld(t.Context())
@@ -93,7 +94,7 @@ func TestExtend_LateReplies(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Second, NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		advance(900 * time.Millisecond)
+		faketime.Advance(900 * time.Millisecond)
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
 		end := lock.Until()
 		err := lock.Extend(t.Context(), time.Minute)
@@ -103,7 +104,7 @@ func TestExtend_LateReplies(t *testing.T) {
 		if late := time.Since(end); late > 0 {
 			t.Errorf("Extend returned %v after the lock expired, want no later", late)
 		}
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		require.Equal(t, "Valid", lock.Valid(), false)
 	})
 }
@@ -173,7 +174,7 @@ func TestExtendBy_AddsToRemaining(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 10 * time.Second, Margin: time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		left := lock.Remaining()
 		require.NoError(t, lock.ExtendBy(t.Context(), 4*time.Second))
 		want := left + 4*time.Second

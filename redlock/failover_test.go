@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -55,7 +56,7 @@ func TestFailover_AddressMoves(t *testing.T) {
 			leadTo(leads, next)
 			r.nodes[at].KillClients()
 			at = next
-			advance(time.Second)
+			faketime.Advance(time.Second)
 		}
 	})
 }
@@ -69,7 +70,7 @@ func TestFailover_ReadOnlyReplica(t *testing.T) {
 		r.nodes[0].FailWith("set", "READONLY You can't write against a read only replica.")
 		leadTo(leads, 3)
 		r.mustUnlock(r.mustLock(r.Manager, "a")) // on the other two; this one is found out
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
 		require.Equal(t, "connections to the replica", len(r.nodes[0].Conns()), 0)
@@ -83,7 +84,7 @@ func TestFailover_WritableReplica(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].SetRole("slave")
-		advance(6 * time.Second) // it refuses nothing, so only a periodic check reveals its role
+		faketime.Advance(6 * time.Second) // it refuses nothing, so only a periodic check reveals its role
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 2)
 	})

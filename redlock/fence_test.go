@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -115,7 +116,7 @@ func TestFence_Stable(t *testing.T) {
 		fence := lock.Fence()
 		r.nodes[0].FlushAll()
 		r.mustExtend(lock, 2*time.Minute)
-		advance(5 * time.Minute)
+		faketime.Advance(5 * time.Minute)
 		r.requireKeys("a", 3)
 		state, err := r.Inspect(t.Context(), "a")
 		if err != nil || state.Fence != fence || state.Token != lock.Token() || lock.Fence() != fence || !lock.Valid() {
@@ -140,10 +141,10 @@ func TestFence_ResumeNodeDown(t *testing.T) {
 		r.connect()
 		r.nodes[2].SetDelay(0, 10*time.Millisecond) // it misses the write-back of the fencing token
 		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), expiry)
-		advance(2 * time.Minute) // what does not expire has been confirmed, there too
+		faketime.Advance(2 * time.Minute) // what does not expire has been confirmed, there too
 		require.NoError(t, lock.Detach())
 		r.nodes[0].Kill()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		resumed, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
 		require.NoError(t, err)
 		requireFenceAfter(t, lock, 0)
@@ -218,7 +219,7 @@ func TestFence_PausedHolder(t *testing.T) {
 							return
 						}
 						if rng.IntN(3) == 0 {
-							sleep(time.Duration(rng.IntN(int(300 * time.Millisecond)))) // it is stopped
+							faketime.Sleep(time.Duration(rng.IntN(int(300 * time.Millisecond)))) // it is stopped
 						}
 						mu.Lock()
 						if lock.Fence() < newest {
@@ -275,7 +276,7 @@ func TestFence_LateGrantNodeDown(t *testing.T) {
 		r.connect()
 		r.nodes[2].SetDelay(0, 300*time.Millisecond)
 		l := r.mustLock(r.Manager, "a", redlock.WithFence(), jobToken)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.clearFaults(2)
 		r.nodes[0].Kill()
 		s, err := r.Inspect(t.Context(), "a")
@@ -293,10 +294,10 @@ func TestFence_SlowCallerAfterRestart(t *testing.T) {
 		slow := r.newProcess(redlock.Config{})
 		slow.freeze()
 		won := r.lockAsync(slow.Manager, "a", redlock.WithFence())
-		advance(100 * time.Millisecond)
+		faketime.Advance(100 * time.Millisecond)
 		previous := r.mustLock(r.Manager, "a", redlock.WithFence())
 		r.mustUnlock(previous)
-		advance(100 * time.Millisecond)
+		faketime.Advance(100 * time.Millisecond)
 		each(r.nodes, (*fakeredis.Node).StartEmpty)
 		each(slow.paths, func(path *fakeredis.Path) { path.Stall(false) })
 		requireFenceAfter(t, <-won, previous.Fence())
@@ -314,7 +315,7 @@ func TestFence_LateGrant(t *testing.T) {
 			r.nodes[2].DropReplies(lost)
 			lock := r.mustLock(r.Manager, "a", redlock.WithFence())
 			require.NoError(t, lock.Detach())
-			advance(time.Second)
+			faketime.Advance(time.Second)
 			r.nodes[2].DropReplies(false)
 			if !lost {
 				r.nodes[0].Kill()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -86,7 +87,7 @@ func tryLockReport(ctx context.Context, r *rig, opts ...redlock.LockOption) erro
 func holdElsewhere(r *rig, opts ...redlock.LockOption) {
 	r.t.Helper()
 	r.mustLock(r.newManager(redlock.Config{}), "report", append(opts, redlock.WithTTL(time.Hour))...)
-	advance(time.Second) // for the nodes that a majority does not wait for
+	faketime.Advance(time.Second) // for the nodes that a majority does not wait for
 }
 
 // forceUnlockReport has another manager force-unlock "report".
@@ -100,7 +101,7 @@ func killNodes(r *rig, nodes ...int) {
 	for _, i := range nodes {
 		r.nodes[i].Kill()
 	}
-	advance(time.Second)
+	faketime.Advance(time.Second)
 }
 
 var callErrors = []errorCase{
@@ -145,11 +146,11 @@ var callErrors = []errorCase{
 		return tryLockReport(canceledContext(t), r)
 	})},
 	{"Extend of a lock whose time is over", withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		return lock.Extend(t.Context(), 0)
 	})},
 	{"Unlock of a lock whose time is over", withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		return lock.Unlock(t.Context())
 	})},
 	{"one more Extend of it", withLock(func(t *testing.T, r *rig, lock *redlock.Lock) error {

@@ -22,6 +22,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -125,7 +126,7 @@ func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 				fault(f.Node)
 			}
 			_ = r.Ping(t.Context())
-			advance(5 * time.Second)
+			faketime.Advance(5 * time.Second)
 			err = r.Ping(t.Context())
 		})
 		return err

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -216,16 +217,16 @@ func (tr *transcript) ofWaiter(r *rig, rival *redlock.Manager, what string, opts
 	var won <-chan *redlock.Lock
 	tr.section("Lock waits for "+what+inNoOrder, func() {
 		won = r.lockAsync(r.Manager, "report", opts...)
-		advance(20 * rtt)
+		faketime.Advance(20 * rtt)
 	})
 	tr.section("its holder releases"+inNoOrder, func() {
 		require.NoError(r.t, lock.Unlock(ctx))
 		lock = <-won
-		advance(5 * rtt)
+		faketime.Advance(5 * rtt)
 	})
 	tr.section("Unlock after waiting", func() {
 		require.NoError(r.t, lock.Unlock(ctx))
-		advance(1100 * time.Millisecond)
+		faketime.Advance(1100 * time.Millisecond)
 	})
 }
 

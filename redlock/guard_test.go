@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -50,7 +51,7 @@ func TestGuard_DataLoss(t *testing.T) {
 			t.Parallel()
 			bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
 				_ = r.Ping(t.Context())
-				advance(63 * time.Second) // the new nodes are admitted, and were waited for once
+				faketime.Advance(63 * time.Second) // the new nodes are admitted, and were waited for once
 				require.NoError(t, r.Ping(t.Context()))
 				other := r.newManager(minuteGuard())
 				require.NoError(t, other.Ping(t.Context()))
@@ -62,11 +63,11 @@ func TestGuard_DataLoss(t *testing.T) {
 					if got, err := other.TryLock(t.Context(), "a"); err == nil {
 						t.Fatalf("TryLock = %v while the first holder is valid, want an error", got)
 					}
-					advance(time.Second)
+					faketime.Advance(time.Second)
 				}
-				advance(5 * time.Second)
+				faketime.Advance(5 * time.Second)
 				r.nodes[1].Kill() // its vote is needed again
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				r.mustLock(other, "a")
 			})
 		})
@@ -83,7 +84,7 @@ func TestGuard_Disabled(t *testing.T) {
 		r.nodes[0].Kill()
 		r.nodes[0].StartEmpty()
 		r.nodes[2].Start()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustLock(r.newManager(redlock.Config{}), "a")
 		require.Equal(t, "Valid", lock.Valid(), true)
 	})
@@ -97,7 +98,7 @@ func TestGuard_NewDeployment(t *testing.T) {
 	hooks := redlock.Hooks{NodeDown: func(redlock.NodeEvent) { down++ }}
 	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
 		_ = r.Ping(t.Context())
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.ErrorContains(t, err, "quarantined until 2000-01-01")
@@ -134,7 +135,7 @@ func TestGuard_RollingRestart(t *testing.T) {
 			node.StartEmpty()
 			for range 63 { // then it votes: the next one is away
 				r.mustUnlock(r.mustLock(r.Manager, "a"))
-				advance(time.Second)
+				faketime.Advance(time.Second)
 			}
 		}
 	})
@@ -152,7 +153,7 @@ func TestGuard_IdleClient(t *testing.T) {
 		require.NoError(t, m.Admit(t.Context()))
 		for _, n := range r.nodes {
 			n.StartEmpty()
-			advance(cfg.RestartGuard + 3*time.Second)
+			faketime.Advance(cfg.RestartGuard + 3*time.Second)
 		}
 		r.mustLock(m, "a")
 	})
@@ -168,7 +169,7 @@ func TestGuard_Limiter(t *testing.T) {
 		cfg.Nodes = []redlock.Node{redlock.Client(client)}
 		require.NoError(t, r.newManager(cfg).Admit(t.Context()))
 		before := r.commandCount()
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		require.Equal(t, "commands of an idle manager", r.commandCount()-before, 0)
 	})
 }
@@ -198,9 +199,9 @@ func TestGuard_Repair(t *testing.T) {
 		require.NoError(t, r.Admit(t.Context()))
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		r.nodes[0].FlushAll()
-		advance(9 * time.Second)
+		faketime.Advance(9 * time.Second)
 		r.requireKeys("a", 2)
-		advance(4 * time.Second)
+		faketime.Advance(4 * time.Second)
 		r.requireKeys("a", 3)
 	})
 }
@@ -215,10 +216,10 @@ func TestGuard_OtherService(t *testing.T) {
 			if admit {
 				require.NoError(t, short.Admit(t.Context()))
 			}
-			advance(9 * time.Second)
+			faketime.Advance(9 * time.Second)
 			r.mustLock(short, "a")
 			requireNoQuorum(r, r.Manager)
-			advance(2 * time.Second)
+			faketime.Advance(2 * time.Second)
 			r.mustLock(r.Manager, "a", redlock.WithTTL(10*time.Second))
 		})
 }
@@ -232,7 +233,7 @@ func TestGuard_ShortLivedManagers(t *testing.T) {
 			m := r.newManager(cfg)
 			requireNoQuorum(r, m)
 			require.NoError(t, m.Close(t.Context()))
-			advance(3 * time.Second)
+			faketime.Advance(3 * time.Second)
 		}
 		r.mustLock(r.newManager(cfg), "a")
 	})
@@ -248,7 +249,7 @@ func TestGuard_RaiseByRestart(t *testing.T) {
 		each(r.nodes, (*fakeredis.Node).Start)
 		long := r.newManager(guardAndTTL(10*time.Second, ""))
 		_ = long.Ping(t.Context())
-		advance(12 * time.Second)
+		faketime.Advance(12 * time.Second)
 		cron := r.newManager(short)
 		r.mustLock(cron, "b")
 		l, err := long.TryLock(t.Context(), "a")
@@ -256,7 +257,7 @@ func TestGuard_RaiseByRestart(t *testing.T) {
 			return
 		}
 		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		r.requireExclusion(l, cron)
 	})
 }
@@ -269,7 +270,7 @@ func TestGuard_RejectsRepair(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a")
 		r.nodes[0].FlushAll()
 		r.mustExtend(lock, 5*time.Second)
-		advance(time.Millisecond)
+		faketime.Advance(time.Millisecond)
 		r.requireKeys("a", 2)
 	})
 }

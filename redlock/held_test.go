@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -20,7 +21,7 @@ func TestHeld_ValidLocks(t *testing.T) {
 		r.mustUnlock(r.mustLock(r.Manager, "released"))
 		require.NoError(t, r.mustLock(r.Manager, "detached").Detach())
 		r.mustLock(r.newManager(redlock.Config{}), "elsewhere")
-		advance(time.Second)
+		faketime.Advance(time.Second)
 
 		var resources []string
 		for _, lock := range r.Held() {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -73,7 +74,7 @@ type slowLog struct{ slog.Handler }
 func (slowLog) Enabled(context.Context, slog.Level) bool { return true }
 
 func (slowLog) Handle(context.Context, slog.Record) error {
-	sleep(15 * time.Second)
+	faketime.Sleep(15 * time.Second)
 	return nil
 }
 
@@ -101,7 +102,7 @@ func TestHooks_Calls(t *testing.T) {
 		o.requireEvents(t, "refused a")
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.Equal(t, "Err of Refused", o.locks["refused"].Err, err)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		_ = lock.Extend(ctx, 0)
 		_ = lock.ExtendBy(ctx, time.Second)
 		o.requireEvents(t, "extended a", "extended a")
@@ -144,14 +145,14 @@ func TestHooks_Background(t *testing.T) {
 	var o hookRecorder
 	bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		require.Between(t, "Held", o.locks["renewed"].Held, 58*time.Second, time.Minute)
 		require.NoError(t, o.locks["renewed"].Err)
 		r.nodes[0].KillClients() // it is connected again at once
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		o.drain()
 		r.nodes[0].Kill()
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		events := o.drain()
 		err := o.locks["renewed"].Err
 		if !errors.Is(err, redlock.ErrNoQuorum) || !strings.HasPrefix(err.Error(), `redlock: renew "a": `) {
@@ -163,7 +164,7 @@ func TestHooks_Background(t *testing.T) {
 			t.Errorf("events = %q with %+v, want %q with an error after a minute up", events, e, want)
 		}
 		r.nodes[0].Start()
-		advance(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		o.requireEvents(t, "up 10.0.0.1:6379")
 		require.Between(t, "Duration of the outage", o.nodes["up"].Duration, 58*time.Second, 62*time.Second)
 		require.NoError(t, o.nodes["up"].Err)
@@ -185,7 +186,7 @@ func TestHooks_OneEndPerLock(t *testing.T) {
 		each(r.nodes, func(node *fakeredis.Node) { node.Do("DEL", "stolen", "taken again") })
 		r.mustLock(r.Manager, "taken again")
 		_ = stolen.Extend(t.Context(), 0)
-		advance(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		var calls sync.WaitGroup
 		for range 10 {
 			calls.Go(func() { _ = unlocked.Unlock(t.Context()) })
@@ -194,7 +195,7 @@ func TestHooks_OneEndPerLock(t *testing.T) {
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(true) })
 		require.ErrorIs(t, undecided.Unlock(t.Context()), redlock.ErrNoQuorum)
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(false) })
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		_ = undecided.Unlock(t.Context())
 		_ = r.Close(t.Context())
 		acquired, ended := make(map[string]int), make(map[string]int)
@@ -255,14 +256,14 @@ func TestHooks_Blocking(t *testing.T) {
 		for _, resource := range []string{"a", "b"} {
 			locks = append(locks, r.mustLock(r.Manager, resource, redlock.WithAutoRenew()))
 		}
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		require.Equal(t, "calls of Acquired", acquired, 3)
 		require.Equal(t, "calls of Renewed", renewed, 1)
 		for _, n := range r.nodes { // the one that takes the majority away comes back first
 			n.Kill()
-			advance(time.Second / 2)
+			faketime.Advance(time.Second / 2)
 			n.Start()
-			advance(2 * time.Second)
+			faketime.Advance(2 * time.Second)
 		}
 		for _, lock := range locks {
 			require.NoError(t, lock.Err())
@@ -281,11 +282,11 @@ func TestHooks_SlowLogger(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		each(r.nodes, (*fakeredis.Node).Kill)
-		advance(100 * time.Millisecond)
+		faketime.Advance(100 * time.Millisecond)
 		each(r.nodes, (*fakeredis.Node).Start)
-		advance(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
-		advance(2 * time.Minute) // the log is written
+		faketime.Advance(2 * time.Minute) // the log is written
 	}, redlock.WithLogger(slog.New(slowLog{})))
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -19,7 +20,7 @@ func TestInspect_Holder(t *testing.T) {
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.newManager(redlock.Config{Owner: "worker"}), "a")
 		r.nodes[2].Do("DEL", "a")
-		advance(4 * time.Second)
+		faketime.Advance(4 * time.Second)
 		state, err := r.Inspect(t.Context(), "a")
 		want := redlock.NodeState{Token: lock.Token(), Owner: "worker", Remaining: 6 * time.Second}
 		got := redlock.NodeState{Token: state.Token, Owner: state.Owner, Remaining: state.Remaining}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -92,7 +93,7 @@ func TestLease_MaxHold(t *testing.T) {
 		start := time.Now()
 		lock := r.mustLock(r.Manager, "a", append(opts, redlock.WithMaxHold(15*time.Second))...)
 		for range 3 {
-			advance(4 * time.Second)
+			faketime.Advance(4 * time.Second)
 			if err := lock.Extend(t.Context(), 0); opts == nil && err != nil {
 				t.Fatalf("Extend = %v, want nil", err)
 			}
@@ -115,7 +116,7 @@ func TestLease_ExpiredIsNotReleased(t *testing.T) {
 			onBothTransports(t, 3, func(t *testing.T, r *rig) {
 				old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
 				successor := resumeElsewhere(r, old)
-				advance(3 * time.Second)
+				faketime.Advance(3 * time.Second)
 				require.ErrorIs(t, release(r, old), redlock.ErrExpired)
 				requireStaysHeld(r, successor)
 			})
@@ -148,7 +149,7 @@ func TestLease_Remaining(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		before := lock.Remaining()
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		require.Equal(t, "Remaining", lock.Remaining(), before-3*time.Second)
 	})
 }

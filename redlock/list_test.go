@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -41,7 +42,7 @@ func TestList_Describes(t *testing.T) {
 		r.mustLock(worker, "c")
 		permit := r.mustLock(worker, "d", redlock.WithPermits(1))
 		won := r.lockAsync(r.newManager(redlock.Config{Owner: "next"}), "d", redlock.WithPermits(1))
-		advance(4 * time.Second)
+		faketime.Advance(4 * time.Second)
 		r.nodes[0].Do("DEL", "b", "c")
 		r.nodes[1].Do("DEL", "c")
 
@@ -78,7 +79,7 @@ func TestList_OtherStrings(t *testing.T) {
 		all := requireListed(t, r.ListAll, "", "app:cache", "app:import")
 		prefixed := requireListed(t, r.newManager(redlock.Config{KeyPrefix: "app:"}).List, "", "cache", "import")
 		won := r.lockAsync(r.newManager(redlock.Config{}), "app:import")
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		awaited := requireListed(t, r.List, "", "app:import")
 		if text := fmt.Sprint(all, prefixed, awaited); strings.Contains(text, "sec") || strings.Contains(text, "4711") {
 			t.Errorf("a value appears in %s", text)
@@ -167,7 +168,7 @@ func TestList_Deadline(t *testing.T) {
 		_, err := r.List(withTimeout(t, 200*time.Millisecond), "")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, "elapsed time", time.Since(start), 200*time.Millisecond)
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 	})
 }
 

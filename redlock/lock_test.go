@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -102,7 +103,7 @@ func TestLock_CanceledLeavesNoKey(t *testing.T) {
 				} else if !errors.Is(err, context.Canceled) {
 					t.Errorf("canceled at message %d: Lock = %v, want nil or Canceled", k, err)
 				}
-				advance(cleanupTime)
+				faketime.Advance(cleanupTime)
 				r.requireKeys("a", 0)
 			})
 			if !canceled {
@@ -134,7 +135,7 @@ func TestLock_WaitsForRelease(t *testing.T) {
 		lock, err := r.Lock(withTimeout(t, 2*time.Second), "a", redlock.WithTTL(time.Minute))
 		require.NoError(t, err)
 		requireAtLeast(t, "elapsed time", time.Since(start), time.Second)
-		advance(30 * time.Second)
+		faketime.Advance(30 * time.Second)
 		requirelock.Held(t, lock)
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -102,9 +103,9 @@ func TestMemory_RenewedLock(t *testing.T) {
 		for i := range locks {
 			_, err := m.TryLock(t.Context(), "invoice:"+strconv.Itoa(i), redlock.WithAutoRenew())
 			require.NoError(t, err)
-			sleep(10 * time.Millisecond) // timers that ring at once start goroutines, whose memory stays
+			faketime.Sleep(10 * time.Millisecond) // timers that ring at once start goroutines, whose memory stays
 		}
-		advance(time.Minute) // each is renewed
+		faketime.Advance(time.Minute) // each is renewed
 		require.Between(t, "bytes per lock", (heapInUse()-before)/locks, 1, 400)
 	})
 }

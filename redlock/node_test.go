@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -50,10 +51,10 @@ func TestNode_DuplicateServer(t *testing.T) {
 		r.connect()
 		r.nodes[1].SetRunID(r.nodes[0].RunID())
 		r.nodes[1].KillClients()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		require.ErrorContains(t, r.Ping(t.Context()), nodeAddress(0), nodeAddress(1))
 		r.nodes[0].Kill()
-		advance(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 2)
 	})
@@ -68,7 +69,7 @@ func TestNode_NoRunID(t *testing.T) {
 		for range 3 {
 			r.connect()
 			r.nodes[0].KillClients()
-			advance(3 * time.Second)
+			faketime.Advance(3 * time.Second)
 		}
 		if got := strings.Count(log.String(), "run_id"); got != 1 {
 			t.Errorf("got %d warnings, want 1:\n%s", got, &log)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -60,11 +61,11 @@ func TestNoExpiry_ConnectionReset(t *testing.T) {
 				if !happened() {
 					t.Fatal("no connection was reset")
 				}
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				if r.nodes[0].Exists("a") && (ran || r.nodes[0].PTTL("a") <= 0) {
 					t.Errorf("the key is left with the TTL %v", r.nodes[0].PTTL("a"))
 				}
-				advance(10 * time.Second) // the key of an acquire without a reply expires
+				faketime.Advance(10 * time.Second) // the key of an acquire without a reply expires
 			}
 			t.Run(fmt.Sprint(k, "/", executed), func(t *testing.T) {
 				onBothTransports(t, 1, test)
@@ -95,15 +96,15 @@ func TestNoExpiry_Outage(t *testing.T) {
 								t.Error("the key's expiry was never removed")
 								return
 							}
-							sleep(time.Millisecond)
+							faketime.Sleep(time.Millisecond)
 						}
 						heal := fault(n)
-						sleep(outage)
+						faketime.Sleep(outage)
 						heal()
 					})
 					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, permanentJob...)
 					faults.Wait()
-					advance(20 * time.Second)
+					faketime.Advance(20 * time.Second)
 					if n.Exists("a") {
 						t.Errorf("Do = %v, and the key remains with the TTL %v", err, n.PTTL("a"))
 					}
@@ -124,7 +125,7 @@ func TestNoExpiry_CanceledAcquire(t *testing.T) {
 				if _, err := r.TryLock(withTimeout(t, delay*3/2), "a", permanentJob...); err == nil || r.nodes[0].PTTL("a") > 0 {
 					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
 				}
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				r.requireExecuted("a", 1)
 				r.requireKeys("a", 0)
 			})
@@ -147,11 +148,11 @@ func TestNoExpiry_SparesNextUser(t *testing.T) {
 				go func() { released <- lock.Unlock(t.Context()) }()
 				for start := time.Now(); r.nodes[0].Exists("a"); {
 					require.Between(t, "time until the key is deleted", time.Since(start), 0, require.Deadline)
-					sleep(time.Millisecond)
+					faketime.Sleep(time.Millisecond)
 				}
 				r.nodes[0].Set("a", "job", 0)
 				require.NoError(t, <-released)
-				advance(time.Minute)
+				faketime.Advance(time.Minute)
 				r.requireKeys("a", 1)
 			})
 		})
@@ -169,7 +170,7 @@ func TestNoExpiry_Takeover(t *testing.T) {
 		}
 		r.mustUnlock(r.mustLock(r.Manager, "a", permanentJob...))
 		next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustUnlock(next)
 	})
 }
@@ -182,7 +183,7 @@ func TestNoExpiry_DelayedRelease(t *testing.T) {
 		firstScript(r.nodes[0], fakeredis.Action{Delay: 2500 * time.Millisecond})
 		_ = first.Unlock(t.Context())
 		next := <-r.lockAsync(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		r.mustUnlock(next)
 	})
 }
@@ -193,17 +194,17 @@ func TestNoExpiry_Leftovers(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", permanentJob...)
 		r.nodes[0].Kill()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustUnlock(first)
 		second := r.mustLock(r.Manager, "a", permanentJob...)
 		r.nodes[1].Kill()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		if second.Unlock(t.Context()) == nil {
 			t.Error("Unlock succeeded although two nodes have the key")
 		}
 		r.nodes[0].Start()
 		r.nodes[1].Start()
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		r.requireKeys("a", 0)
 	})
 }
@@ -218,14 +219,14 @@ func TestNoExpiry_Persisted(t *testing.T) {
 		r.nodes[4].SetDelay(50*time.Millisecond, 0)
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		requireNoExpiry(t, lock)
-		advance(2 * time.Minute)
+		faketime.Advance(2 * time.Minute)
 		for i, node := range r.nodes {
 			require.Equal(t, fmt.Sprint("PTTL on node ", i), node.PTTL("a"), -1)
 		}
 		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrNoExpiry)
 		require.Equal(t, "Valid", lock.Valid(), true)
 		r.mustUnlock(lock)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("a", 0)
 	})
 }
@@ -237,7 +238,7 @@ func TestNoExpiry_PersistDenied(t *testing.T) {
 		each(r.nodes[:2], func(node *fakeredis.Node) { node.Deny("persist") })
 		_, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry())
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireExecuted("a", 3)
 		r.requireKeys("a", 0)
 	})
@@ -250,14 +251,14 @@ func TestNoExpiry_LongOutage(t *testing.T) {
 		"random token": {redlock.WithNoExpiry()}, "chosen token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
 	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		lock := r.mustLock(r.Manager, "a", opts...)
-		advance(time.Second) // every node keeps it without expiry when it was confirmed
+		faketime.Advance(time.Second) // every node keeps it without expiry when it was confirmed
 		r.nodes[0].Kill()
-		advance(time.Second) // the release cannot even be sent
+		faketime.Advance(time.Second) // the release cannot even be sent
 		r.mustUnlock(lock)
-		advance(5 * time.Minute)
+		faketime.Advance(5 * time.Minute)
 		r.requireKeys("a", 1)
 		r.nodes[0].Start()
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 0)
 	})
 }
@@ -267,7 +268,7 @@ func TestNoExpiry_Client(t *testing.T) {
 	t.Parallel()
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {
 			require.Equal(t, "PTTL", node.PTTL("a"), -1)
 			require.NoError(t, lock.Err())
@@ -290,9 +291,9 @@ func TestNoExpiry_EarlierUseOfToken(t *testing.T) {
 		refuse("LOADING Redis is loading the dataset in memory")
 		r.mustUnlock(first)
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)))
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		refuse("")
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 0)
 	})
 }

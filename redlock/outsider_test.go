@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -48,7 +49,7 @@ func TestFallback_Notifies(t *testing.T) {
 				refuse(r)
 				held := r.mustLock(r.Manager, "a", opts...)
 				next := enqueue(r, 1, opts...)[0]
-				advance(2 * time.Second)
+				faketime.Advance(2 * time.Second)
 				handOver(r, held, next, 2*rtt)
 			})
 		})
@@ -64,9 +65,9 @@ func TestFallback_Recovers(t *testing.T) {
 		refusals["keys"](r)
 		r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
 		go func() { _, _ = m.Lock(t.Context(), "a") }()
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		r.clearFaults(0)
-		advance(32 * time.Second)
+		faketime.Advance(32 * time.Second)
 		state, err := r.Inspect(t.Context(), "a")
 		require.NoError(t, err)
 		require.Equal(t, "state.Waiting", state.Waiting, 1)
@@ -122,7 +123,7 @@ func (o *outsider) try(token string) bool {
 		return false
 	}
 	o.turns.Add(1)
-	sleep(o.hold)
+	faketime.Sleep(o.hold)
 	o.client.Del(ctx, "a")
 	return true
 }
@@ -131,9 +132,9 @@ func (o *outsider) try(token string) bool {
 func (o *outsider) poll(ctx context.Context, rest time.Duration) {
 	for ctx.Err() == nil {
 		if o.try(rand.Text()) {
-			sleep(rest)
+			faketime.Sleep(rest)
 		} else {
-			sleep(50*time.Millisecond + mathrand.N(200*time.Millisecond))
+			faketime.Sleep(50*time.Millisecond + mathrand.N(200*time.Millisecond))
 		}
 	}
 }
@@ -173,7 +174,7 @@ func TestOutsider_Poller(t *testing.T) {
 		ctx := withTimeout(t, 20*time.Second)
 		poller := newOutsider(r, rtt, c.hold)
 		c.loops.Go(func() { poller.poll(ctx, 300*time.Millisecond) })
-		advance(10 * rtt)
+		faketime.Advance(10 * rtt)
 		for range 3 {
 			c.loop(ctx, r.newProcess(redlock.Config{}).Manager)
 		}
@@ -194,7 +195,7 @@ func TestOutsider_SilentHolder(t *testing.T) {
 			newOutsider(r, rtt/2, 20*time.Millisecond).poll(ctx, 0)
 		}()
 		for range 5 {
-			advance(2 * time.Second)
+			faketime.Advance(2 * time.Second)
 			require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(4*time.Second)))
 		}
 		stop()
@@ -211,7 +212,7 @@ func TestOutsider_PauseEnds(t *testing.T) {
 		},
 		"local TryLock": func(ctx context.Context, r *rig, c *contest) {
 			c.loops.Go(func() {
-				for ; ctx.Err() == nil; sleep(100 * time.Millisecond) {
+				for ; ctx.Err() == nil; faketime.Sleep(100 * time.Millisecond) {
 					if lock, err := r.TryLock(ctx, "a"); err == nil {
 						if err := lock.Unlock(context.Background()); err != nil {
 							t.Errorf("Unlock = %v, want nil", err)
@@ -226,7 +227,7 @@ func TestOutsider_PauseEnds(t *testing.T) {
 		c := &contest{r: r, hold: 20 * time.Millisecond}
 		ctx := withTimeout(t, 10*time.Second)
 		c.loop(ctx, r.Manager)
-		advance(100 * time.Millisecond)
+		faketime.Advance(100 * time.Millisecond)
 		disturb(ctx, r, c)
 		c.loops.Wait()
 		requireAtLeast(t, "turns of a possible 400", c.turns.Load(), 300)
@@ -240,7 +241,7 @@ func TestOutsider_GivenToken(t *testing.T) {
 		held := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
 		c := &contest{r: r, hold: 10 * time.Millisecond}
 		c.loop(withTimeout(t, 5*time.Second), r.Manager)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustUnlock(held)
 		c.loops.Wait()
 		requireAtLeast(t, "turns of a possible 400", c.turns.Load(), 399)

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -94,7 +95,7 @@ func (a *application) work(ctx context.Context, n int) (stop func()) {
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() {
-			for sleep(time.Duration(i) * time.Millisecond); ctx.Err() == nil; sleep(50 * time.Millisecond) {
+			for faketime.Sleep(time.Duration(i) * time.Millisecond); ctx.Err() == nil; faketime.Sleep(50 * time.Millisecond) {
 				_ = a.Do(ctx, fmt.Sprint("job", i), noWork)
 			}
 		})
@@ -123,7 +124,7 @@ func TestPool_Demoted(t *testing.T) {
 		before := a.dials.Load()
 		_, err := a.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		require.Between(t, "new connections in 5s", a.dials.Load()-before, 0, 20)
 		r.net.Redirect(nodeAddress(0), r.nodes[1])
 		requireLockSoon(r, a.Manager)
@@ -139,7 +140,7 @@ func TestPool_PausedWrites(t *testing.T) {
 		unpause := pauseWrites(r.nodes[0])
 		stop := a.work(t.Context(), 100)
 		for range 80 {
-			advance(100 * time.Millisecond)
+			faketime.Advance(100 * time.Millisecond)
 			if n := a.inUse(); n > 5 {
 				t.Fatalf("%d connections are in use, want at most 5", n)
 			}
@@ -151,9 +152,9 @@ func TestPool_PausedWrites(t *testing.T) {
 		unpause()
 		requireLockSoon(r, a.Manager)
 
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		before := r.commandCount()
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		require.Between(t, "commands of an idle manager in 5s", r.commandCount()-before, 0, 5*50)
 		require.Equal(t, "remaining keys", len(r.nodes[0].Keys()), 0)
 	})
@@ -168,7 +169,7 @@ func TestPool_Frozen(t *testing.T) {
 		r.nodes[0].Pause()
 		stop := a.work(t.Context(), 20)
 		for range 100 {
-			advance(100 * time.Millisecond)
+			faketime.Advance(100 * time.Millisecond)
 			if n := a.inUse(); n > 5 {
 				t.Fatalf("%d connections are in use, want at most 5", n)
 			}
@@ -191,7 +192,7 @@ func TestPool_DroppedConnections(t *testing.T) {
 		var callers sync.WaitGroup
 		for i := range 8 {
 			callers.Go(func() {
-				sleep(time.Duration(i) * rtt / 8)
+				faketime.Sleep(time.Duration(i) * rtt / 8)
 				if err := a.Do(t.Context(), fmt.Sprint("job", i), noWork); err != nil {
 					t.Errorf("Do = %v, want nil", err)
 				}
@@ -218,7 +219,7 @@ func TestPool_Busy(t *testing.T) {
 		for range 4 {
 			reads.Go(func() { a.client.StrLen(t.Context(), "x") })
 		}
-		advance(50 * time.Millisecond)
+		faketime.Advance(50 * time.Millisecond)
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)
 	})
@@ -232,7 +233,7 @@ func TestPool_NoTimeout(t *testing.T) {
 		for range 20 {
 			dropConnections(r.nodes...)
 			requireLockSoon(r, a.Manager)
-			advance(6 * time.Second)
+			faketime.Advance(6 * time.Second)
 		}
 		require.Equal(t, "connections in use", a.inUse(), 0)
 	})
@@ -252,7 +253,7 @@ func TestPool_AllDead(t *testing.T) {
 						require.NoError(t, r.Do(t.Context(), "b", noWork))
 						return
 					}
-					sleep(20 * time.Second)
+					faketime.Sleep(20 * time.Second)
 					require.NoError(t, l.Err())
 				})
 			})
@@ -267,7 +268,7 @@ func TestPool_AfterRestart(t *testing.T) {
 		fillPool(r, useClient(r, redis.Options{}), 10)
 		r.connect()
 		r.nodes[0].Start()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a"))
 		r.requireKeys("a", 0)
 	})

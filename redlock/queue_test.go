@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -35,7 +36,7 @@ func enqueue(r *rig, n int, opts ...redlock.LockOption) []queued {
 				q.won <- lock
 			}
 		}()
-		advance(10 * rtt)
+		faketime.Advance(10 * rtt)
 		all = append(all, q)
 	}
 	return all
@@ -73,7 +74,7 @@ func behindEachHolder(t *testing.T, f func(t *testing.T, r *rig, held *redlock.L
 // handOver releases held, and returns the lock of next if that gets it in time.
 func handOver(r *rig, held *redlock.Lock, next queued, limit time.Duration) *redlock.Lock {
 	r.t.Helper()
-	advance(5 * rtt) // the last handoff may have caused polls
+	faketime.Advance(5 * rtt) // the last handoff may have caused polls
 	go func() { _ = held.Unlock(context.Background()) }()
 	return requireTurn(r, next, limit)
 }
@@ -101,7 +102,7 @@ func TestQueue_Order(t *testing.T) {
 	t.Parallel()
 	behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		for _, next := range enqueue(r, 12, opts...) {
-			advance(300 * time.Millisecond) // some poll meanwhile
+			faketime.Advance(300 * time.Millisecond) // some poll meanwhile
 			held = handOver(r, held, next, handOverTime(opts))
 		}
 	})
@@ -122,7 +123,7 @@ func TestQueue_LateOffer(t *testing.T) {
 			go func(held *redlock.Lock) { _ = held.Unlock(context.Background()) }(held)
 			held = requireTurn(r, next, time.Second)
 			if next.process == all[0].process {
-				advance(33 * rtt) // by now the second would have lost to a late offer, and not yet rejoined
+				faketime.Advance(33 * rtt) // by now the second would have lost to a late offer, and not yet rejoined
 			}
 		}
 	})
@@ -142,7 +143,7 @@ func TestQueue_GoneWaiters(t *testing.T) {
 				for _, q := range all[:10] {
 					fate(q)
 				}
-				advance(5 * rtt)
+				faketime.Advance(5 * rtt)
 				held = handOver(r, held, all[10], handOverTime(opts)+rtt)
 				handOver(r, held, all[11], handOverTime(opts))
 			})
@@ -157,9 +158,9 @@ func TestQueue_CanceledAtTurn(t *testing.T) {
 		behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 			all := enqueue(r, 2, opts...)
 			go func() { _ = held.Unlock(context.Background()) }()
-			advance(delay)
+			faketime.Advance(delay)
 			all[0].cancel()
-			advance(1)
+			faketime.Advance(1)
 			if len(all[0].won) == 0 {
 				requireTurn(r, all[1], 4*rtt)
 			}
@@ -215,8 +216,9 @@ func TestQueue_OfferLostAfterReset(t *testing.T) {
 		frozen := strings.Fields(n.Do("ZRANGE", queue, "0", "0"))[2]
 		live := enqueue(r, 1)[0]
 		r.mustUnlock(held)
-		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); advance(time.Millisecond) {
+		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); {
 			require.Between(t, "elapsed time", time.Since(start), 0, 1500*time.Millisecond)
+			faketime.Advance(time.Millisecond)
 		}
 		n.Do("ZADD", queue, "1", frozen) // it has rejoined, and misses its offer
 		requireTurn(r, live, 300*time.Millisecond)
@@ -263,7 +265,7 @@ func TestQueue_FailedMinority(t *testing.T) {
 				all := enqueue(r, 3, opts...)
 				each(r.nodes[:2], fault)
 				all = append(all, enqueue(r, 3, opts...)...)
-				advance(3 * time.Second) // for everyone to subscribe on a restarted node
+				faketime.Advance(3 * time.Second) // for everyone to subscribe on a restarted node
 				for _, next := range all {
 					held = handOver(r, held, next, handOverTime(opts))
 				}
@@ -301,7 +303,7 @@ func TestQueue_Uncontended(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		advance(5 * rtt)
+		faketime.Advance(5 * rtt)
 		if keys := r.nodes[0].Keys(); len(keys) > 0 {
 			t.Errorf("keys = %q, want none", keys)
 		}
@@ -319,12 +321,12 @@ func TestQueue_Cleanup(t *testing.T) {
 			}
 		}
 		r.mustUnlock(handOver(r, held, enqueue(r, 1, opts...)[0], time.Second))
-		advance(5 * rtt)
+		faketime.Advance(5 * rtt)
 		wantQueues(0)
 		r.mustLock(r.Manager, "a", opts...)
 		enqueue(r, 1, opts...)[0].kill()
 		wantQueues(1)
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		wantQueues(0)
 	})
 }
@@ -346,7 +348,7 @@ func TestQueue_HolderEnds(t *testing.T) {
 			require.NoError(t, held.Detach())
 			resumed, err := r.Resume(r.t.Context(), "a", held.Token())
 			require.NoError(t, err)
-			advance(10 * rtt)
+			faketime.Advance(10 * rtt)
 			require.NoError(t, resumed.Unlock(r.t.Context()))
 			return rtt
 		},
@@ -387,7 +389,7 @@ func (c *contest) loop(ctx context.Context, m *redlock.Manager, opts ...redlock.
 			if err == nil {
 				c.turns.Add(1)
 				own.Add(1)
-				sleep(c.hold)
+				faketime.Sleep(c.hold)
 				if err := lock.Unlock(context.Background()); err != nil {
 					c.r.t.Errorf("Unlock = %v, want nil", err)
 				}
@@ -413,7 +415,7 @@ func TestQueue_Cost(t *testing.T) {
 					p.setDistance(time.Duration(i%2) * 4 * time.Millisecond)
 					c.loop(ctx, p.Manager)
 				}
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				c.mostPassed.Store(0)
 				requests, turns := r.commandCount(), c.turns.Load()
 				c.loops.Wait()
@@ -438,7 +440,7 @@ func TestQueue_ImpatientCallers(t *testing.T) {
 		}
 		var own []*atomic.Int64
 		for range 10 {
-			advance(10 * time.Millisecond)
+			faketime.Advance(10 * time.Millisecond)
 			own = append(own, c.loop(ctx, r.Manager, redlock.WithWait(100*time.Millisecond)))
 		}
 		c.loops.Wait()
@@ -486,7 +488,7 @@ func TestQueue_Inspect(t *testing.T) {
 		all := enqueue(r, 4, opts...)
 		all[0].cancel()
 		all[2].kill()
-		advance(5 * rtt)
+		faketime.Advance(5 * rtt)
 		state, err := r.Inspect(t.Context(), "a")
 		if want := []string{"waiter-1", "waiter-3"}; err != nil || state.Waiting != 2 || !slices.Equal(state.Waiters, want) {
 			t.Errorf("Inspect = %+v, %v; want the waiters %q", state, err, want)

@@ -12,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -24,14 +25,14 @@ const outage = 4500 * time.Millisecond
 var serverEvents = map[string]func(r *rig){
 	"restart": func(r *rig) {
 		r.nodes[0].Kill()
-		advance(outage)
+		faketime.Advance(outage)
 		r.nodes[0].Start()
 	},
 	"reset":       func(r *rig) { r.nodes[0].KillClients() },
 	"silent-drop": func(r *rig) { dropConnections(r.nodes[0]) },
 	"paused-writes": func(r *rig) {
 		unpause := pauseWrites(r.nodes[0])
-		advance(outage)
+		faketime.Advance(outage)
 		unpause()
 	},
 }
@@ -138,7 +139,7 @@ func requireRecovery(t *testing.T, network *fakeredis.Net, newManager func(diale
 	}
 	stop := contend(t, busy, locks[1].Resource())
 	defer stop()
-	advance(2 * time.Second) // so that an outage includes the first renewal
+	faketime.Advance(2 * time.Second) // so that an outage includes the first renewal
 
 	event()
 	for _, recovery := range []<-chan time.Duration{timeToLock(t, busy), timeToLock(t, idle)} {
@@ -149,9 +150,9 @@ func requireRecovery(t *testing.T, network *fakeredis.Net, newManager func(diale
 		require.Between(t, "dials per second", succeeded, 1, 30)
 		require.Between(t, "failed dials per second", failed, 0, 75) // go-redis retries each every 100ms
 	}
-	advance(time.Second)
+	faketime.Advance(time.Second)
 	stop()
-	advance(locks[0].TTL())
+	faketime.Advance(locks[0].TTL())
 	for i, lock := range locks {
 		requirelock.Held(t, lock)
 		succeeded, _ := meters[i].takePeaks()
@@ -167,7 +168,7 @@ func contend(t *testing.T, m *redlock.Manager, resource string) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var caller sync.WaitGroup
 	caller.Go(func() {
-		for ; ctx.Err() == nil; sleep(callInterval) {
+		for ; ctx.Err() == nil; faketime.Sleep(callInterval) {
 			if _, err := m.TryLock(ctx, resource); err == nil {
 				t.Errorf("TryLock(%q) succeeded while another manager holds the lock", resource)
 			}
@@ -190,7 +191,7 @@ func timeToLock(t *testing.T, m *redlock.Manager) <-chan time.Duration {
 		cancel()
 	})
 	go func() {
-		for ; ctx.Err() == nil; sleep(callInterval) {
+		for ; ctx.Err() == nil; faketime.Sleep(callInterval) {
 			go func() {
 				if _, err := m.TryLock(ctx, slotTag+rand.Text()); err == nil {
 					succeed()

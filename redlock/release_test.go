@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -56,7 +57,7 @@ func TestRelease_CutAcquire(t *testing.T) {
 				} else if !errors.Is(err, redlock.ErrNoQuorum) {
 					t.Errorf("TryLock = %v, want nil or ErrNoQuorum", err)
 				}
-				advance(2 * cleanupTime)
+				faketime.Advance(2 * cleanupTime)
 				r.requireExecuted("a", 1)
 				r.requireKeys("a", 0)
 			})
@@ -80,12 +81,12 @@ func TestRelease_LateAcquire(t *testing.T) {
 				}
 				_, err := r.TryLock(t.Context(), "a")
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
-				advance(5 * time.Second) // the connections have been given up and remade
+				faketime.Advance(5 * time.Second) // the connections have been given up and remade
 				r.requireKeys("a", 0)
 				r.requireExecuted("a", 3)
 				execute[0]()
 				execute[1]()
-				advance(20 * time.Second)
+				faketime.Advance(20 * time.Second)
 				r.requireKeys("a", 0)
 			})
 		})
@@ -101,10 +102,10 @@ func TestRelease_SparesNextAttempt(t *testing.T) {
 		execute := executeLate(r.nodes[0], false)
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		advance(5 * time.Second) // its connection has been given up, its release behind it
+		faketime.Advance(5 * time.Second) // its connection has been given up, its release behind it
 		lock := r.mustLock(r.Manager, "a")
 		execute()
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		require.Equal(t, "GET a", r.nodes[0].Get("a"), lock.Token())
 	})
 }
@@ -124,7 +125,7 @@ func TestRelease_FollowsAcquire(t *testing.T) {
 				ctx := withTimeout(t, 250*time.Millisecond)
 				_, err := r.TryLock(ctx, "a", redlock.WithTTL(time.Minute))
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
-				advance(2 * cleanupTime)
+				faketime.Advance(2 * cleanupTime)
 				if name == "on the way" { // otherwise, the acquire may never be sent
 					r.requireExecuted("a", 3)
 				}
@@ -144,9 +145,9 @@ func TestRelease_PausedServer(t *testing.T) {
 				each(r.nodes[:2], (*fakeredis.Node).Pause)
 				_, err := r.TryLock(t.Context(), "a")
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
-				advance(stopped)
+				faketime.Advance(stopped)
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
-				advance(cleanupTime)
+				faketime.Advance(cleanupTime)
 				r.requireExecuted("a", 3)
 				r.requireKeys("a", 0)
 			})
@@ -169,7 +170,7 @@ func TestRelease_Retried(t *testing.T) {
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		r.requireKeys("a", 1)
-		advance(2 * cleanupTime)
+		faketime.Advance(2 * cleanupTime)
 		r.requireKeys("a", 0)
 	})
 }
@@ -186,7 +187,7 @@ func TestRelease_Backlog(t *testing.T) {
 			_ = lock.Unlock(t.Context())
 		}
 		r.nodes[0].Start()
-		advance(2 * time.Second) // go-redis caches dial errors for a second, and the next probe follows within one
+		faketime.Advance(2 * time.Second) // go-redis caches dial errors for a second, and the next probe follows within one
 		require.Equal(t, "remaining keys", len(r.nodes[0].Keys()), 0)
 	})
 }
@@ -206,14 +207,14 @@ func TestRelease_NotAfterTokenReuse(t *testing.T) {
 		r.nodes[0].ScriptFlush()
 		r.mustLock(r.Manager, "b", redlock.WithToken("b")) // the node learns these two scripts again, but not the release
 		r.Inspect(t.Context(), "b")
-		advance(150 * time.Millisecond)
+		faketime.Advance(150 * time.Millisecond)
 		r.nodes[0].SetDelay(0, 80*time.Millisecond)
 		go old.Unlock(t.Context())
-		advance(40 * time.Millisecond) // the first repeat of what is owed, at 250 ms, falls into the next call too
+		faketime.Advance(40 * time.Millisecond) // the first repeat of what is owed, at 250 ms, falls into the next call too
 		r.nodes[0].Do("SCRIPT", "LOAD", scripts.Release)
 		_, err := again(r, old.Token())
 		require.NoError(t, err)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("a", 1)
 	})
 }
@@ -225,7 +226,7 @@ func TestRelease_NotWhileLive(t *testing.T) {
 		r.connect()
 		r.nodes[2].OnCommand(when("SET", fakeredis.Action{CutReply: true}))
 		lock := r.mustLock(r.Manager, "a")
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		r.requireKeys("a", 3)
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -27,11 +28,11 @@ func TestRenew_RetriesUntilExpiry(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
-		advance(lock.Remaining() - 200*time.Millisecond)
+		faketime.Advance(lock.Remaining() - 200*time.Millisecond)
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "") })
-		advance(200 * time.Millisecond)
+		faketime.Advance(200 * time.Millisecond)
 		require.NoError(t, lock.Err())
 		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
 		until := lock.Until()
@@ -53,12 +54,12 @@ func TestRenew_MajorityOutage(t *testing.T) {
 			for phase := range time.Duration(5) { // of the outage, in the time between two renewals
 				bubble(t, 3, redlock.Config{TTL: ttl}, func(t *testing.T, r *rig) {
 					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-					advance(2*ttl + phase*ttl/15)
+					faketime.Advance(2*ttl + phase*ttl/15)
 					each(r.nodes[1:], fault)
-					advance(ttl / 3)
+					faketime.Advance(ttl / 3)
 					r.clearFaults(1)
 					r.clearFaults(2)
-					advance(2 * ttl)
+					faketime.Advance(2 * ttl)
 					if err := lock.Err(); err != nil {
 						t.Errorf("phase %d: Err = %v, want nil", phase, err)
 					}
@@ -80,10 +81,10 @@ func TestRenew_ManyLocks(t *testing.T) {
 		if more := runtime.NumGoroutine() - before; more > 0 {
 			t.Errorf("%d locks added %d goroutines, want none", locks, more)
 		}
-		advance(15 * time.Second)
+		faketime.Advance(15 * time.Second)
 		for range 10 {
 			begun := r.commandCount()
-			advance(time.Second)
+			faketime.Advance(time.Second)
 			require.Between(t, "renewals in one second", r.commandCount()-begun, 0, 3*locks/10)
 		}
 		require.Equal(t, "len(Held)", len(r.Held()), locks+1)
@@ -114,7 +115,7 @@ func TestRenew_LossBeforeNextHolder(t *testing.T) {
 		}
 		for range *rounds {
 			held := r.mustLock(first, "a", redlock.WithAutoRenew())
-			advance(rand.N(300 * time.Millisecond))
+			faketime.Advance(rand.N(300 * time.Millisecond))
 			block := &blockade{held.Token(), make(chan struct{})}
 			blocked.Store(block)
 			next := <-r.lockAsync(r.Manager, "a")
@@ -138,9 +139,9 @@ func TestRenew_DeadConnection(t *testing.T) {
 	t.Parallel()
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
-		sleep(1100 * time.Millisecond)
+		faketime.Sleep(1100 * time.Millisecond)
 		dropConnections(r.nodes...)
-		sleep(20 * time.Second)
+		faketime.Sleep(20 * time.Second)
 		require.NoError(t, l.Err())
 	})
 }
@@ -156,14 +157,14 @@ func TestRenew_RestoresKey(t *testing.T) {
 				lock := r.mustLock(r.Manager, "a", opt)
 				for i, node := range r.nodes { // one after the other, all of them
 					node.Kill()
-					advance(5 * time.Second)
+					faketime.Advance(5 * time.Second)
 					node.StartEmpty()
-					advance(3 * time.Second)
+					faketime.Advance(3 * time.Second)
 					require.Equal(t, fmt.Sprint("value on node ", i), node.Get("a"), lock.Token())
 					require.Equal(t, "key has no expiry", node.PTTL("a") == -1, name == "no expiry")
 				}
 				each(r.nodes[:3], (*fakeredis.Node).FlushAll)
-				advance(2 * time.Second)
+				faketime.Advance(2 * time.Second)
 				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 			})
 		})
@@ -178,7 +179,7 @@ func TestRenew_NotDelayedByIsHeld(t *testing.T) {
 		r.nodes[0].FlushAll()
 		for range 100 {
 			requirelock.Held(t, lock)
-			advance(time.Second)
+			faketime.Advance(time.Second)
 		}
 		r.requireKeys("a", 3)
 	})
@@ -194,12 +195,12 @@ func TestRenew_AfterErrorReplies(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		away.Kill()
 		away.OnCommand(nil)
-		advance(2 * lock.TTL())
+		faketime.Advance(2 * lock.TTL())
 		away.FailWith("evalsha", "LOADING Redis is loading the dataset in memory")
 		away.StartEmpty()
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		away.FailWith("evalsha", "")
-		advance(lock.TTL())
+		faketime.Advance(lock.TTL())
 		r.requireKeys("a", 3)
 	})
 }
@@ -213,9 +214,9 @@ func TestRenew_RepairLastsAsLong(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		require.NoError(t, lock.ExtendBy(t.Context(), time.Hour))
 		r.nodes[2].FlushAll()
-		advance(time.Minute + time.Second) // it is confirmed once a minute
+		faketime.Advance(time.Minute + time.Second) // it is confirmed once a minute
 		require.Between(t, "PTTL on node 2", r.nodes[2].PTTL("a"), lock.Remaining(), lock.Remaining()+time.Minute)
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		r.nodes[1].FlushAll()
 		requirelock.Taken(t, other, "a")
 	})
@@ -228,7 +229,7 @@ func TestRenew_BareMajority(t *testing.T) {
 		lock := r.lockOnBareMajority(opts...)
 		r.nodes[0].Kill()
 		r.nodes[0].FlushAll()
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		r.requireKeys("a", 4)
 		r.mustUnlock(lock)
 	})
@@ -239,7 +240,7 @@ func TestRenew_AfterContention(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
 		r.lockOnBareMajority(opts...)
-		advance(100 * time.Millisecond)
+		faketime.Advance(100 * time.Millisecond)
 		r.requireKeys("a", 5)
 	})
 }
@@ -251,9 +252,9 @@ func TestRenew_RollingRestart(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
 		for _, n := range r.nodes {
 			n.Kill()
-			advance(100 * time.Millisecond)
+			faketime.Advance(100 * time.Millisecond)
 			n.StartEmpty()
-			advance(2 * time.Second)
+			faketime.Advance(2 * time.Second)
 			r.requireKeys("a", 3)
 		}
 		r.mustUnlock(lock)
@@ -267,7 +268,7 @@ func TestRenew_ConfiguredInterval(t *testing.T) {
 	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a")
 		for range 60 {
-			advance(700 * time.Millisecond)
+			faketime.Advance(700 * time.Millisecond)
 			require.Between(t, "PTTL", r.nodes[0].PTTL("a"), cfg.TTL-cfg.RenewInterval, cfg.TTL)
 		}
 		requirelock.Held(t, lock)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -47,9 +48,9 @@ func TestRepair_BesideWaiters(t *testing.T) {
 						for _, m := range ms {
 							go m.Lock(t.Context(), "a")
 						}
-						advance(100 * time.Millisecond)
+						faketime.Advance(100 * time.Millisecond)
 						if renew {
-							advance(11 * time.Second)
+							faketime.Advance(11 * time.Second)
 							require.NoError(t, l.Err())
 						} else {
 							r.mustExtend(l, l.TTL())
@@ -91,11 +92,11 @@ func TestRepair_IdleClient(t *testing.T) {
 	onClients(t, 3, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "plain", redlock.WithTTL(time.Hour))
 		renewed := r.mustLock(r.Manager, "renewed", redlock.WithAutoRenew())
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		r.mustUnlock(renewed)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		before := r.commandCount()
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		require.Equal(t, "commands of an idle manager", r.commandCount()-before, 0)
 	})
 }
@@ -109,9 +110,9 @@ func TestRepair_NodeReturns(t *testing.T) {
 			r.mustLock(r.Manager, fmt.Sprint(i))
 		}
 		r.nodes[0].StartEmpty()
-		advance(10 * time.Millisecond)
+		faketime.Advance(10 * time.Millisecond)
 		require.Between(t, "keys repaired within 10ms", len(r.nodes[0].Keys()), 0, locks/2)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		if n := len(r.nodes[0].Keys()); n != locks {
 			t.Errorf("%d keys were repaired, want %d", n, locks)
 		}
@@ -130,7 +131,7 @@ func TestRepair_LostLock(t *testing.T) {
 	}, func(t *testing.T, r *rig, lose func(*rig)) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		lose(r)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 		require.Equal(t, "EXISTS a on node 0", r.nodes[0].Exists("a"), false)
 	})
@@ -142,10 +143,10 @@ func TestRepair_AfterLongAbsence(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		r.nodes[0].Kill()
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		r.nodes[1].Kill()
 		r.nodes[0].Start()
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		require.NoError(t, lock.Err())
 		r.mustUnlock(lock)
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -38,7 +39,7 @@ func TestReplicas_Acknowledged(t *testing.T) {
 		for _, err := range []error{lock.Extend(t.Context(), 0), resumed, tried} {
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		}
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("b", 0)
 		node.SetReplicas(2, 0)
 		_, err := again.Resume(t.Context(), "a", lock.Token())

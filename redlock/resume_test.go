@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -25,7 +26,7 @@ func resumeElsewhere(r *rig, lock *redlock.Lock) (successor *redlock.Lock) {
 // requireStaysHeld requires that holder is valid and on every node after 10s.
 func requireStaysHeld(r *rig, holder *redlock.Lock) {
 	r.t.Helper()
-	advance(10 * time.Second)
+	faketime.Advance(10 * time.Second)
 	require.NoError(r.t, holder.Err())
 	r.requireKeys("a", len(r.nodes))
 }
@@ -45,10 +46,10 @@ func TestResume_Lifecycle(t *testing.T) {
 			t.Errorf("Held = %v, want the resumed lock", held)
 		}
 		require.NoError(t, lock.Extend(t.Context(), 0))
-		advance(0) // a majority is enough for Extend
+		faketime.Advance(0) // a majority is enough for Extend
 		require.Equal(t, "PTTL", r.nodes[0].PTTL("a"), 10*time.Second)
 		r.mustUnlock(lock)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("a", 0)
 	})
 }
@@ -104,7 +105,7 @@ func TestResume_NotHeld(t *testing.T) {
 			if !errors.Is(err, redlock.ErrNotHeld) || errors.Is(err, redlock.ErrExpired) || errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("%s: Resume = %v, want ErrNotHeld only", name, err)
 			}
-			advance(time.Second)
+			faketime.Advance(time.Second)
 			if fmt.Sprint(r.nodes[0].Do("DUMP", "a"), r.nodes[1].Do("DUMP", "a"), r.nodes[2].Do("DUMP", "a")) != before {
 				t.Errorf("%s: Resume changed a key", name)
 			}
@@ -149,7 +150,7 @@ func TestResume_AlreadyHeld(t *testing.T) {
 			t.Errorf("Resume = %v after %v, want ErrAlreadyHeld without a request", resumed, time.Since(start))
 		}
 		each(r.nodes, (*fakeredis.Node).Resume)
-		advance(15 * time.Second) // the keys of the unanswered attempts expire
+		faketime.Advance(15 * time.Second) // the keys of the unanswered attempts expire
 	})
 }
 
@@ -169,7 +170,7 @@ func TestResume_AfterRestart(t *testing.T) {
 		require.NoError(t, err)
 		r.mustUnlock(lock)
 		r.clearFaults(2)
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 0)
 	})
 }
@@ -183,7 +184,7 @@ func TestResume_MixedFences(t *testing.T) {
 		lock, err := r.Resume(t.Context(), "a", "job1")
 		require.NoError(t, err)
 		r.mustExtend(lock, time.Hour)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 	})
 }
 

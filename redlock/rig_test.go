@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -145,7 +146,7 @@ func (r *rig) shutDown() {
 		_ = client.Close()
 	}
 	if len(r.clients) > 0 {
-		sleep(10 * time.Second) // go-redis does not wait for its background dials
+		faketime.Sleep(10 * time.Second) // go-redis does not wait for its background dials
 	}
 	require.NoError(r.t, errors.Join(errs...))
 }
@@ -342,7 +343,7 @@ func (r *rig) requireExclusion(holder *redlock.Lock, m *redlock.Manager, opts ..
 		r.t.Fatalf("TryLock succeeded although the holder has %v left", holder.Remaining())
 	}
 	_ = holder.Unlock(r.t.Context())
-	advance(time.Second)
+	faketime.Advance(time.Second)
 }
 
 // requireAtLeast requires that got >= low. The failure names the value as what.
@@ -437,18 +438,6 @@ func canceledContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
-}
-
-// advance moves the bubble's clock by d, and waits until all other goroutines are blocked. Only one
-// goroutine at a time may call it.
-func advance(d time.Duration) {
-	sleep(d)
-	synctest.Wait()
-}
-
-// sleep blocks the calling goroutine for d of fake time.
-func sleep(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // it is only called in bubbles, where it takes no real time
 }
 
 // newPatientManager returns a manager for a test in real time, whose calls do not time out on a

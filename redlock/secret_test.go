@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -57,7 +58,7 @@ func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
 			t.Fatalf("TryLock = %v, want an error without the credentials", err)
 		}
 		require.Equal(t, "failed nodes", require.ErrorAs[*redlock.QuorumError](t, err).Failed, 1)
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -101,7 +102,7 @@ func TestSentinel_Failover(t *testing.T) {
 						fakes[1].Do("PUBLISH", "+switch-master", "leader 1 2 3 4")
 						synctest.Wait()
 					} else {
-						advance(time.Second + time.Millisecond)
+						faketime.Advance(time.Second + time.Millisecond)
 					}
 					requireMaster(r, master)
 				}
@@ -119,7 +120,7 @@ func TestSentinel_NotYetPromoted(t *testing.T) {
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Equal(t, "EXISTS a on node 0", r.nodes[0].Exists("a"), false)
 		r.nodes[0].SetRole("master")
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		requireMaster(r, 0)
 	})
 }
@@ -169,7 +170,7 @@ func TestSentinel_Disagreement(t *testing.T) {
 					fakes[row.dead].Kill()
 				}
 				requireMaster(r, row.want)
-				advance(10 * time.Second)
+				faketime.Advance(10 * time.Second)
 				requireMaster(r, row.want)
 			})
 		})
@@ -184,14 +185,14 @@ func TestSentinel_StaleSurvivor(t *testing.T) {
 			f.setMaster(0, 5)
 		}
 		requireMaster(r, 0)
-		advance(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		fakes[0].Kill()
 		fakes[1].Kill()
 		fakes[2].setMaster(1, 4)
-		advance(10 * time.Minute)
+		faketime.Advance(10 * time.Minute)
 		requireMaster(r, 0)
 		r.nodes[0].KillClients()
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.ErrorContains(t, err, "reports 10.0.0.2:6379")
@@ -212,13 +213,13 @@ func TestSentinel_Outage(t *testing.T) {
 				for _, f := range fakes {
 					fault[0](f)
 				}
-				advance(time.Minute)
+				faketime.Advance(time.Minute)
 				requireMaster(r, 0)
 				for _, f := range fakes {
 					f.setMaster(1, 1)
 					fault[1](f)
 				}
-				advance(2 * time.Second)
+				faketime.Advance(2 * time.Second)
 				requireMaster(r, 1)
 			})
 		})

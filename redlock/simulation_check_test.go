@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -94,7 +95,7 @@ func (s *simulation) monitor() (stop func()) {
 	go func() {
 		defer close(done)
 		for ctx.Err() == nil {
-			advance(simCheckInterval)
+			faketime.Advance(simCheckInterval)
 			s.locked(s.checkHoldsLocked)
 			s.locked(s.checkClearedLocked)
 			s.locked(s.checkReleasedLocked)
@@ -213,7 +214,7 @@ func (s *simulation) checkClearedLocked() {
 // checkRecovery runs after the workload and all faults have ended, and closes
 // the remaining processes.
 func (s *simulation) checkRecovery() {
-	advance(2 * simMaxTTL)           // delayed commands may still create keys
+	faketime.Advance(2 * simMaxTTL)  // delayed commands may still create keys
 	for _, r := range s.unanswered { // as WithToken documents
 		if lock, err := r.process.Resume(s.t.Context(), r.resource, r.token); err == nil {
 			_ = lock.Unlock(s.t.Context())

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 )
 
 // simNode is a node and the record of what was done to it.
@@ -135,15 +136,15 @@ func (s *simulation) partition(rng simRand, p *simProcess) (heal func()) {
 
 func (s *simulation) injectPathFaults(rng simRand, slot int) {
 	calm := simPick(rng, time.Second, 4*time.Second, simLength)
-	for sleep(rng.upTo(calm)); s.running(); sleep(rng.upTo(calm)) {
+	for faketime.Sleep(rng.upTo(calm)); s.running(); faketime.Sleep(rng.upTo(calm)) {
 		heal := s.partition(rng, s.process(slot))
-		sleep(rng.upTo(16 * time.Second))
+		faketime.Sleep(rng.upTo(16 * time.Second))
 		heal()
 	}
 }
 
 func (s *simulation) injectCrashes(rng simRand) {
-	for sleep(rng.upTo(simLength)); s.running(); sleep(rng.upTo(simLength)) {
+	for faketime.Sleep(rng.upTo(simLength)); s.running(); faketime.Sleep(rng.upTo(simLength)) {
 		s.replace(simCrashSlot)
 	}
 }
@@ -166,9 +167,9 @@ func (s *simulation) rollingRestart(rng simRand) {
 			return
 		}
 		s.stopNode(s.nodes[i])
-		sleep(simPick(rng, rng.upTo(simMaxTTL), simMaxTTL+time.Second))
+		faketime.Sleep(simPick(rng, rng.upTo(simMaxTTL), simMaxTTL+time.Second))
 		s.startNode(s.nodes[i])
-		sleep(rng.upTo(4 * time.Second))
+		faketime.Sleep(rng.upTo(4 * time.Second))
 	}
 }
 
@@ -204,12 +205,12 @@ func (s *simulation) disturbMinority(rng simRand) {
 	var heals []func()
 	for _, i := range rng.Perm(len(s.nodes))[:rng.IntN(s.quorum())] {
 		heals = append(heals, s.disturbNode(rng, s.nodes[i]))
-		sleep(rng.upTo(time.Second))
+		faketime.Sleep(rng.upTo(time.Second))
 	}
-	sleep(rng.upTo(16 * time.Second))
+	faketime.Sleep(rng.upTo(16 * time.Second))
 	for _, heal := range heals {
 		heal()
-		sleep(rng.upTo(time.Second))
+		faketime.Sleep(rng.upTo(time.Second))
 	}
 }
 
@@ -217,7 +218,7 @@ func (s *simulation) disturbNode(rng simRand, n *simNode) (heal func()) {
 	if rng.chance(0.15) {
 		s.stopNode(n)
 		return func() {
-			sleep(4 * time.Second) // calls that counted the node's vote have returned
+			faketime.Sleep(4 * time.Second) // calls that counted the node's vote have returned
 			if s.canWipe(n) {
 				s.wipeNode(n)
 			}

@@ -3,12 +3,14 @@ package redlock_test
 import (
 	"slices"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 )
 
 // operateGuarded plays the operator of nodes that have a restart guard. Any
 // number of them may lose their data.
 func (s *simulation) operateGuarded(rng simRand) {
-	for sleep(rng.upTo(8 * time.Second)); s.running(); sleep(rng.upTo(16 * time.Second)) {
+	for faketime.Sleep(rng.upTo(8 * time.Second)); s.running(); faketime.Sleep(rng.upTo(16 * time.Second)) {
 		service := simPick(rng, s.services...)
 		switch rng.IntN(6) {
 		case 0:
@@ -30,7 +32,7 @@ func (s *simulation) restartNodes(rng simRand, count int) {
 		if rng.chance(0.7) {
 			s.wipeNode(s.nodes[i])
 		}
-		sleep(rng.upTo(time.Second))
+		faketime.Sleep(rng.upTo(time.Second))
 		s.startNode(s.nodes[i])
 	}
 }
@@ -39,7 +41,7 @@ func (s *simulation) restartNodes(rng simRand, count int) {
 // node has forgotten has expired.
 func (s *simulation) awaitForgottenLocks() {
 	for _, n := range s.nodes {
-		sleep(time.Until(n.wiped.Add(simMaxTTL)))
+		faketime.Sleep(time.Until(n.wiped.Add(simMaxTTL)))
 	}
 }
 
@@ -69,9 +71,9 @@ func (s *simulation) admitDuringOutage(rng simRand, service *simService) {
 		s.admit(service)
 	})
 	if s.clients > 0 { // go-redis redials, and Admit may include a node that is back within 250ms
-		sleep(250 * time.Millisecond)
+		faketime.Sleep(250 * time.Millisecond)
 	}
-	sleep(rng.upTo(4 * time.Second))
+	faketime.Sleep(rng.upTo(4 * time.Second))
 	s.restartNodes(rng, rng.IntN(len(s.nodes)+1))
 	<-done
 	if down.faulty {
@@ -92,7 +94,7 @@ func (s *simulation) raiseGuard(rng simRand, service *simService) {
 	for slot := range s.processes {
 		if s.process(slot).service == service {
 			s.replace(slot)
-			sleep(rng.upTo(16 * time.Second))
+			faketime.Sleep(rng.upTo(16 * time.Second))
 			s.restartNodes(rng, restarts)
 			restarts = 0
 		}

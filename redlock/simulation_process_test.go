@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -105,7 +106,7 @@ func (s *simulation) closePools() {
 	for _, client := range s.pools {
 		_ = client.Close()
 	}
-	sleep(10 * time.Second) // go-redis does not wait for its background dials
+	faketime.Sleep(10 * time.Second) // go-redis does not wait for its background dials
 }
 
 // lacksBarrier reports whether p cannot kill its broken connections to n.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -83,7 +84,7 @@ func simulateProgress(t *testing.T, seed uint64) {
 		}
 	}
 	spawn(func(rng simRand) { p.harmNodes(ctx, rng) })
-	for p.lastEvent = time.Now(); ctx.Err() == nil && !t.Failed(); advance(progressCheck) {
+	for p.lastEvent = time.Now(); ctx.Err() == nil && !t.Failed(); faketime.Advance(progressCheck) {
 		p.check()
 	}
 	tasks.Wait()
@@ -114,7 +115,7 @@ func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
 	if p.permits > 0 {
 		opts = append(opts, redlock.WithPermits(p.permits))
 	}
-	for ; ctx.Err() == nil; sleep(rng.upTo(100 * time.Millisecond)) {
+	for ; ctx.Err() == nil; faketime.Sleep(rng.upTo(100 * time.Millisecond)) {
 		waiting, cancel := context.WithTimeout(ctx, simPick(rng, time.Minute, rng.upTo(time.Second)))
 		p.locked(func() { p.waiting[proc]++ })
 		lock, err := proc.Lock(waiting, "a", opts...)
@@ -122,7 +123,7 @@ func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
 		p.locked(func() { p.waiting[proc]-- })
 		if err == nil {
 			p.acquired(lock)
-			sleep(rng.upTo(200 * time.Millisecond))
+			faketime.Sleep(rng.upTo(200 * time.Millisecond))
 			_ = lock.Unlock(context.Background())
 		}
 	}
@@ -146,7 +147,7 @@ func (p *progress) acquired(lock *redlock.Lock) {
 
 // harm kills or freezes a process for the rest of the run.
 func (p *progress) harm(ctx context.Context, rng simRand, proc *process) {
-	sleep(time.Duration(rng.Int64N(int64(2 * progressLength))))
+	faketime.Sleep(time.Duration(rng.Int64N(int64(2 * progressLength))))
 	if ctx.Err() != nil {
 		return
 	}
@@ -167,7 +168,7 @@ func (p *progress) harm(ctx context.Context, rng simRand, proc *process) {
 // harmNodes kills a minority, and loses the messages of any node for a while.
 func (p *progress) harmNodes(ctx context.Context, rng simRand) {
 	minority := p.nodes[:len(p.nodes)/2]
-	for ; ctx.Err() == nil; sleep(rng.upTo(2 * time.Second)) {
+	for ; ctx.Err() == nil; faketime.Sleep(rng.upTo(2 * time.Second)) {
 		if len(minority) > 0 && rng.chance(0.2) {
 			p.locked(func() { p.excuseLocked(false) })
 			minority[0].Kill()

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,7 +19,7 @@ func TestSimulation_Revival(t *testing.T) {
 		bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig) {
 			holder := r.newProcess(redlock.Config{})
 			lock := r.mustLock(holder.Manager, "a", renewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]...)
-			advance(rng.upTo(20 * time.Second))
+			faketime.Advance(rng.upTo(20 * time.Second))
 			wiped := rng.Perm(len(r.nodes))[:len(r.nodes)/2+1]
 			for _, i := range wiped {
 				holder.paths[i].Reject(true)
@@ -28,12 +29,12 @@ func TestSimulation_Revival(t *testing.T) {
 			until := lock.Until()
 			for _, i := range wiped {
 				holder.paths[i].Reject(false)
-				advance(rng.upTo(2 * time.Second))
+				faketime.Advance(rng.upTo(2 * time.Second))
 				if held, _ := lock.IsHeld(t.Context()); held || lock.Until().After(until) {
 					t.Fatalf("seed %d: the lock was confirmed after another process had held it", seed)
 				}
 			}
-			advance(15 * time.Second) // for the keys of a caller-chosen token to expire too
+			faketime.Advance(15 * time.Second) // for the keys of a caller-chosen token to expire too
 			if err := lock.Err(); !errors.Is(err, redlock.ErrNotHeld) {
 				t.Errorf("seed %d: Err = %v, want ErrNotHeld", seed, err)
 			}

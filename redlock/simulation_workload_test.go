@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -74,7 +75,7 @@ func (s *simulation) randomRequest(rng simRand, slot int) simRequest {
 
 // runWorker acquires and uses one lock after another.
 func (s *simulation) runWorker(rng simRand, slot int) {
-	for sleep(rng.upTo(time.Second)); s.running(); sleep(rng.upTo(4 * time.Second)) {
+	for faketime.Sleep(rng.upTo(time.Second)); s.running(); faketime.Sleep(rng.upTo(4 * time.Second)) {
 		r := s.randomRequest(rng, slot)
 		reserve := time.Duration(0)
 		if !s.runRequest(rng.fork(), r) {
@@ -123,7 +124,7 @@ func (s *simulation) use(rng simRand, h *simHold) {
 	if h.renewed && rng.chance(0.2) { // long enough to depend on renewal
 		<-h.Context(withTimeout(s.t, 2*simMaxTTL)).Done()
 	}
-	for sleep(rng.upTo(s.holdTime)); h.Valid() && rng.chance(0.6); sleep(rng.upTo(s.holdTime)) {
+	for faketime.Sleep(rng.upTo(s.holdTime)); h.Valid() && rng.chance(0.6); faketime.Sleep(rng.upTo(s.holdTime)) {
 		ctx := withTimeout(s.t, rng.upTo(2*time.Second))
 		start := time.Now()
 		switch rng.IntN(4) {
@@ -164,7 +165,7 @@ func (s *simulation) detach(rng simRand, h *simHold) bool {
 // resume continues h in another process. It returns nil if that fails.
 func (s *simulation) resume(rng simRand, h *simHold) *simHold {
 	s.logf("%s is detached", h.name())
-	sleep(rng.upTo(200 * time.Millisecond))
+	faketime.Sleep(rng.upTo(200 * time.Millisecond))
 	r := h.simRequest
 	r.process = s.peer(rng, h.process)
 	r.resumes = h
@@ -186,7 +187,7 @@ func (s *simulation) unlock(h *simHold) error {
 	s.logf("%s calls Unlock", h.name())
 	err := h.Unlock(s.t.Context())
 	for h.ttl == 0 && errors.Is(err, redlock.ErrNoQuorum) && time.Since(s.start) < 3*simLength {
-		sleep(time.Second)
+		faketime.Sleep(time.Second)
 		err = h.Unlock(s.t.Context())
 	}
 	s.logf("%s Unlock: %v", h.name(), err)
@@ -199,7 +200,7 @@ func (s *simulation) unlock(h *simHold) error {
 // runJobs starts short-lived processes, as cron does. Each makes one attempt on
 // a resource of its own and exits.
 func (s *simulation) runJobs(rng simRand) {
-	for sleep(rng.upTo(time.Second)); s.running(); sleep(time.Second + rng.upTo(4*time.Second)) {
+	for faketime.Sleep(rng.upTo(time.Second)); s.running(); faketime.Sleep(time.Second + rng.upTo(4*time.Second)) {
 		p := s.newProcess(simPick(rng, s.services...))
 		r := newSimRequest(p, "job-"+p.name, p.service.safeTTL)
 		r.token = simPick(rng, "", "private-"+p.name)
@@ -207,7 +208,7 @@ func (s *simulation) runJobs(rng simRand) {
 			_ = p.Ping(s.t.Context()) // connect before the partition
 			heal := s.partition(rng, p)
 			s.spawn(rng, func(rng simRand) {
-				sleep(rng.upTo(8 * time.Second))
+				faketime.Sleep(rng.upTo(8 * time.Second))
 				heal()
 			})
 		}
@@ -219,7 +220,7 @@ func (s *simulation) runJobs(rng simRand) {
 		if err == nil {
 			s.acquired(r, lock)
 		}
-		sleep(rng.upTo(500 * time.Millisecond))
+		faketime.Sleep(rng.upTo(500 * time.Millisecond))
 		err = p.Close(s.t.Context())
 		s.logf("%s Close: %v", p.name, err)
 		if err == nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -59,7 +60,7 @@ func TestTryLock_LateGrants(t *testing.T) {
 		_, err := r.TryLock(t.Context(), "a", redlock.WithTTL(200*time.Millisecond))
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Between(t, "elapsed time", time.Since(start), 0, 200*time.Millisecond)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireExecuted("a", 3)
 		r.requireKeys("a", 0)
 	})
@@ -162,7 +163,7 @@ func TestTryLock_OneWinner(t *testing.T) {
 						calls.Wait()
 						require.Equal(t, fmt.Sprint("holders in round ", round), len(won), 1)
 						require.NoError(t, (<-won).Unlock(t.Context()))
-						advance(10 * rtt)
+						faketime.Advance(10 * rtt)
 					}
 				})
 			})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -35,7 +36,7 @@ func TestUnlock_Result(t *testing.T) {
 		require.ErrorIs(t, err, redlock.ErrLost, redlock.ErrNotHeld)
 
 		lock = r.mustLock(r.Manager, "expired")
-		advance(time.Until(lock.Until()))
+		faketime.Advance(time.Until(lock.Until()))
 		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrExpired, redlock.ErrNotHeld)
 	})
 }
@@ -54,7 +55,7 @@ func TestUnlock_RetryAfterNoQuorum(t *testing.T) {
 		require.Equal(t, "Valid", lock.Valid(), false)
 		r.clearFaults(0)
 		r.clearFaults(1)
-		advance(5 * time.Second)
+		faketime.Advance(5 * time.Second)
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)
 	})
@@ -112,10 +113,10 @@ func TestUnlock_SilentNode(t *testing.T) {
 				r.connect()
 				r.nodes[2].Pause()
 				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
-				advance(pause)
+				faketime.Advance(pause)
 				r.mustUnlock(lock)
 				r.nodes[2].Resume()
-				advance(cleanupTime)
+				faketime.Advance(cleanupTime)
 				r.requireKeys("a", 0)
 			})
 		})

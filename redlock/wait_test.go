@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -22,7 +23,7 @@ import (
 var rarePolling = redlock.Config{RetryDelayMin: time.Minute, RetryDelayMax: time.Minute}
 
 // settleWaiters lets a new waiter make an attempt, subscribe and make another.
-func settleWaiters() { advance(50 * rtt) }
+func settleWaiters() { faketime.Advance(50 * rtt) }
 
 // A waiter in another process acquires a released lock within two round trips.
 func TestWait_Notified(t *testing.T) {
@@ -35,7 +36,7 @@ func TestWait_Notified(t *testing.T) {
 		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
 		each(r.nodes[:2], fault)
 		won := r.lockAsync(r.Manager, "a")
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		require.Receive(t, "the waiter's lock", won)
@@ -54,7 +55,7 @@ func TestWait_NoNotifications(t *testing.T) {
 		each(r.nodes, fault)
 		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
 		won := r.lockAsync(r.Manager, "a")
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		require.Receive(t, "the waiter's lock", won)
@@ -81,14 +82,14 @@ func TestWait_ManyCallers(t *testing.T) {
 		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 			r.setRoundTrip(rtt)
 			r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-			advance(10 * rtt) // until every node has it
+			faketime.Advance(10 * rtt) // until every node has it
 			before := r.commandCount()
 			var calls sync.WaitGroup
 			ctx, cancel := context.WithCancel(t.Context())
 			for range waiters {
 				calls.Go(func() { _, _ = r.Lock(ctx, "a") })
 			}
-			advance(10 * time.Second)
+			faketime.Advance(10 * time.Second)
 			load = r.commandCount() - before
 			cancel()
 			calls.Wait()
@@ -191,7 +192,7 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 					if m == other {
 						others.Add(1)
 					}
-					sleep(time.Millisecond)
+					faketime.Sleep(time.Millisecond)
 					_ = lock.Unlock(t.Context())
 				}
 			})
@@ -225,7 +226,7 @@ func TestWait_CanceledAtTurn(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _ = lock.Unlock(t.Context()) }()
-		sleep(rtt / 2)
+		faketime.Sleep(rtt / 2)
 		giveUp()
 		begun := time.Now()
 		r.mustUnlock(<-other)
@@ -315,7 +316,7 @@ func TestWait_SharedSubscription(t *testing.T) {
 	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		waitBehindKey(r, r.Manager, time.Second) // the connection of the first wait does not stay
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		other := r.newManager(redlock.Config{})
 		one, two := r.mustLock(other, "1", redlock.WithTTL(time.Hour)), r.mustLock(other, "2", redlock.WithTTL(time.Hour))
 		first, second := r.lockAsync(r.Manager, "1"), r.lockAsync(r.Manager, "2")
@@ -325,10 +326,10 @@ func TestWait_SharedSubscription(t *testing.T) {
 		r.mustUnlock(two)
 		r.mustUnlock(<-first)
 		r.mustUnlock(<-second)
-		advance(time.Second) // for which the manager expects its callers to return
-		advance(25 * time.Second)
+		faketime.Advance(time.Second) // for which the manager expects its callers to return
+		faketime.Advance(25 * time.Second)
 		stays := len(r.nodes[0].Conns())
-		advance(6 * time.Second)
+		faketime.Advance(6 * time.Second)
 		require.Equal(t, "connections while waiting", waiting, 3)
 		require.Equal(t, "connections after 26s", stays, 3)
 		require.Equal(t, "connections after 32s", len(r.nodes[0].Conns()), 2)
@@ -359,7 +360,7 @@ func TestWait_CanceledBehind(t *testing.T) {
 				t.Errorf("Unlock = %v, want nil", err)
 			}
 		}()
-		advance(10 * time.Millisecond) // one of two nodes has published the release
+		faketime.Advance(10 * time.Millisecond) // one of two nodes has published the release
 		cancel()
 		<-behind
 		r.mustUnlock(<-won)
@@ -386,7 +387,7 @@ func TestWait_LocalHolderExpires(t *testing.T) {
 						t.Errorf("Lock = %v, want a lock", err)
 						return
 					}
-					sleep(time.Millisecond)
+					faketime.Sleep(time.Millisecond)
 					if i == last {
 						return
 					}
@@ -410,9 +411,9 @@ func TestWait_NoLocalSuccessor(t *testing.T) {
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithAttempts(1)) }()
-		sleep(rtt / 4) // its attempt is in flight
+		faketime.Sleep(rtt / 4) // its attempt is in flight
 		giveUp()
-		sleep(rtt / 2)
+		faketime.Sleep(rtt / 2)
 		start := time.Now()
 		go func() {
 			if err := lock.Unlock(t.Context()); err != nil {
@@ -433,7 +434,7 @@ func burst(r *rig, n int, hold time.Duration, opts ...redlock.LockOption) []erro
 			ran := false
 			errs[i] = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
 				ran = true
-				sleep(hold)
+				faketime.Sleep(hold)
 				return nil
 			}, opts...)
 			if errs[i] == nil && !ran {
@@ -521,7 +522,7 @@ func TestWait_LateOutage(t *testing.T) {
 					t.Errorf("an outage of %v: got %v, want %v", outage, err, want)
 				}
 			}
-			advance(10 * time.Second)
+			faketime.Advance(10 * time.Second)
 		})
 	}
 }
@@ -555,7 +556,7 @@ func TestWait_LongBackoff(t *testing.T) {
 		go func() {
 			_ = r.Do(t.Context(), "a", noWork, redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
 		}()
-		advance(200 * time.Millisecond)
+		faketime.Advance(200 * time.Millisecond)
 		each(r.nodes, func(n *fakeredis.Node) { n.FailWith("*", "") })
 		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(500*time.Millisecond)))
 	})
@@ -598,13 +599,13 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 		start := time.Now()
 		var queued sync.WaitGroup
 		queued.Go(func() {
-			sleep(time.Millisecond)
+			faketime.Sleep(time.Millisecond)
 			if _, err := r.Lock(t.Context(), "a"); !errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("Lock without WithWait = %v, want ErrNoQuorum", err)
 			}
 		})
 		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			sleep(20 * time.Second)
+			faketime.Sleep(20 * time.Second)
 			return ctx.Err()
 		}, redlock.WithWait(11*time.Second)))
 		queued.Wait()
@@ -635,7 +636,7 @@ func TestWait_LimitReached(t *testing.T) {
 					t.Errorf("Lock = %v after %v, want %v after %v", err, time.Since(start), row.want, wait)
 				}
 			})
-			advance(time.Millisecond)
+			faketime.Advance(time.Millisecond)
 		}
 		callers.Wait()
 		_, err := r.Lock(t.Context(), "a", redlock.WithWait(0))

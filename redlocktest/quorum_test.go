@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -35,9 +36,9 @@ func TestQuorum_NoLeak(t *testing.T) {
 		q.PauseNode(1)
 		q.StopNode(2)
 		q.StartNode(2)
-		passTime(time.Minute)
+		faketime.Advance(time.Minute)
 		q.PauseNode(3)
-		passTime(time.Second) // leaves requests without a reply
+		faketime.Advance(time.Second) // leaves requests without a reply
 	})
 }
 
@@ -64,18 +65,12 @@ func TestQuorum_FaultOrder(t *testing.T) {
 			for _, do := range tc.do {
 				do(0)
 			}
-			passTime(time.Second) // the manager reconnects
+			faketime.Advance(time.Second) // the manager reconnects
 			if err := tryLock(); !errors.Is(err, tc.want) {
 				t.Errorf("%s: TryLock = %v, want %v", tc.what, err, tc.want)
 			}
 		}
 	})
-}
-
-// passTime moves the bubble's clock.
-func passTime(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // fake time
-	synctest.Wait()
 }
 
 // StopNode stops the given node at once, and StartNode restarts it without its keys.
@@ -87,7 +82,7 @@ func TestQuorum_StopNode(t *testing.T) {
 		q.StopNode(1)
 		wantNodes(t, q, "locked unavailable locked")
 		q.StartNode(1)
-		passTime(time.Second) // the manager reconnects
+		faketime.Advance(time.Second) // the manager reconnects
 		wantNodes(t, q, "locked free locked")
 	})
 }

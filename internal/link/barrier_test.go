@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
@@ -19,7 +20,7 @@ func TestBarrier_OldConnection(t *testing.T) {
 			proceed := make(chan struct{})
 			on("SET", fakeredis.Action{Until: proceed})(r.server)
 			lost := r.mustSend("SET", "k", "v", "PX", "10000")
-			passTime(2 * time.Second)
+			faketime.Sleep(2 * time.Second)
 			require.Equal(t, "Unknown of the delayed SET", lost.result().Unknown, true)
 			if first := r.mustSend("PING").result(); first.Err != nil || first.Settles(ttl) != allowed {
 				t.Errorf("with %s denied: PING = %+v, want a reply with Settles = %v", denied, first, allowed)
@@ -29,7 +30,7 @@ func TestBarrier_OldConnection(t *testing.T) {
 			if executed := r.server.Exists("k"); executed == allowed {
 				t.Errorf("with %s denied: SET executed = %v, want %v", denied, executed, !allowed)
 			}
-			passTime(ttl + 2*time.Second)
+			faketime.Sleep(ttl + 2*time.Second)
 			if last := r.mustSend("PING").result(); !last.Settles(ttl) || r.server.Exists("k") {
 				t.Errorf("with %s denied, after the TTL: Settles = %v and keys = %q, want true and none",
 					denied, last.Settles(ttl), r.server.Keys())

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
@@ -25,12 +26,12 @@ func TestDirect_ResultOrder(t *testing.T) {
 					if err := r.send(r.newCommand("INCR", "n")); err != nil {
 						t.Errorf("send(INCR) = %v, want nil", err)
 					}
-					passTime(100 * time.Microsecond)
+					faketime.Sleep(100 * time.Microsecond)
 				}
 			})
 		}
 		callers.Wait()
-		passTime(time.Second)
+		faketime.Sleep(time.Second)
 		synctest.Wait()
 		require.Equal(t, "results", len(r.done), 1000)
 		for i, cmd := range r.done {
@@ -45,7 +46,7 @@ func TestDirect_LateAccept(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.acceptDelay = r.cfg.ConnectTimeout + time.Millisecond
 		late := r.mustSend("PING")
-		passTime(r.acceptDelay)
+		faketime.Sleep(r.acceptDelay)
 		if err, inUse := late.result().Err, r.inUse.Load(); err == nil || inUse != 0 {
 			t.Errorf("PING = %v with %d servers in use, want an error and none", err, inUse)
 		}
@@ -61,7 +62,7 @@ func TestDirect_DialTimeout(t *testing.T) {
 			return nil, &net.OpError{Op: "dial", Err: fmt.Errorf("the tunnel is shut: %w", ctx.Err())}
 		}
 		first := r.mustSend("PING")
-		passTime(10 * time.Second)
+		faketime.Sleep(10 * time.Second)
 		for _, err := range []error{first.result().Err, r.send(r.newCommand())} {
 			require.ErrorContains(t, err, "the tunnel is shut")
 			require.NotErrorIs(t, err, context.DeadlineExceeded)
@@ -86,7 +87,7 @@ func TestDirect_Outcomes(t *testing.T) {
 			bubble(t, func(t *testing.T, r *rig) {
 				row.fault(r.server)
 				cmd := r.mustSend("SET", "k", "v")
-				passTime(2 * time.Second)
+				faketime.Sleep(2 * time.Second)
 				got := cmd.result()
 				require.Equal(t, "replied", got.Err == nil, row.replied)
 				require.Equal(t, "Unknown", got.Unknown, row.lost)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 )
 
 const address = "10.0.0.1:6379"
@@ -43,7 +44,7 @@ func bubble(t *testing.T, f func(t *testing.T, r *rig)) {
 }
 
 func (r *rig) Accept(*Server, Exec) error {
-	passTime(r.acceptDelay)
+	faketime.Sleep(r.acceptDelay)
 	r.inUse.Add(1)
 	return nil
 }
@@ -96,8 +97,6 @@ func (cmd *testCommand) result() Result {
 	}
 	return cmd.results[0]
 }
-
-func passTime(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // fake time
 
 // on returns a fault that applies a to the commands called name.
 func on(name string, a fakeredis.Action) func(*fakeredis.Node) {

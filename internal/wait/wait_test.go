@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 )
 
 var errTaken = errors.New("taken")
@@ -63,11 +64,6 @@ func (p *process) wait(ctx context.Context) Result {
 	return p.Wait(ctx, Request{Acquirer: p, Key: "a", TTL: time.Minute})
 }
 
-func sleep(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // fake time
-	synctest.Wait()
-}
-
 // Processes are served in order, one that gives up is skipped, and nothing remains afterwards.
 func TestRoom_Order(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -90,9 +86,9 @@ func TestRoom_Order(t *testing.T) {
 					p.release()
 				}
 			}()
-			sleep(time.Millisecond)
+			faketime.Advance(time.Millisecond)
 		}
-		sleep(2 * time.Second)
+		faketime.Advance(2 * time.Second)
 		want := []string{"0", "2", "3"}
 		if owners, total := holder.Waiters(t.Context(), "a"); !slices.Equal(owners, want) || total != len(want) {
 			t.Errorf("Waiters = %q, %d; want %q", owners, total, want)
@@ -101,7 +97,7 @@ func TestRoom_Order(t *testing.T) {
 		if got := []string{<-served, <-served, <-served}; !slices.Equal(got, want) {
 			t.Errorf("served %q, want %q", got, want)
 		}
-		sleep(2 * lineLinger)
+		faketime.Advance(2 * lineLinger)
 		for _, p := range all {
 			if len(p.lines) > 0 || len(p.listeners) > 0 || len(server.Keys()) > 0 {
 				t.Errorf("%s keeps %v and %v, and the server %q", p.cfg.Owner, p.lines, p.listeners, server.Keys())
@@ -139,9 +135,9 @@ func TestOutsiders_Budget(t *testing.T) {
 			o.counted(1, true)
 			paused += o.pause
 			longest = max(longest, o.pause)
-			sleep(o.pause)
+			faketime.Advance(o.pause)
 			o.attempted(Outcome{Verdict: Acquired}, causeOffer)
-			sleep(time.Millisecond)
+			faketime.Advance(time.Millisecond)
 		}
 		if paused > time.Minute/10+maxPause || longest != maxPause {
 			t.Errorf("paused for %v of a minute, and for %v at a time", paused, longest)
@@ -161,7 +157,7 @@ func TestEvent_Copies(t *testing.T) {
 				e.add(r, sender, func(majority bool) { fired = append(fired, majority) })
 			}
 			r.mu.Unlock()
-			sleep(stragglerWait)
+			faketime.Advance(stragglerWait)
 		}
 		if want := []bool{true, false, true}; !slices.Equal(fired, want) {
 			t.Errorf("fired %v, want %v", fired, want)

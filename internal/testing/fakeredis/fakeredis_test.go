@@ -65,9 +65,3 @@ func (c client) reads(d time.Duration) string {
 	}
 	return strings.Join(read, " ")
 }
-
-// passTime moves the bubble's clock.
-func passTime(d time.Duration) {
-	time.Sleep(d) //nolint:forbidigo // fake time
-	synctest.Wait()
-}

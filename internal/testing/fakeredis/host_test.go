@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
@@ -25,7 +26,7 @@ func TestHost_Crash(t *testing.T) {
 		h.Crash()
 		_, err := c.Write([]byte("*"))
 		require.Equal(t, "write fails", err != nil, true)
-		passTime(time.Second)
+		faketime.Advance(time.Second)
 		require.Equal(t, "executed", n.Exists("k"), true)
 	})
 }

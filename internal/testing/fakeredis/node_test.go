@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
@@ -42,7 +43,7 @@ func nothing(*Node) {}
 
 func with[T any](f func(*Node, T), value T) func(*Node) { return func(n *Node) { f(n, value) } }
 
-func wait(*Node) { passTime(time.Minute) }
+func wait(*Node) { faketime.Advance(time.Minute) }
 
 func onSET(n *Node, a Action) {
 	n.OnCommand(func(c Command) Action {
@@ -64,7 +65,7 @@ func TestNode_Faults(t *testing.T) {
 					c.send("SET", "k", "v")
 					if leaves {
 						_ = c.Close()
-						passTime(time.Minute)
+						faketime.Advance(time.Minute)
 					} else {
 						require.Equal(t, "reads", c.reads(time.Minute), fault.reads)
 					}
@@ -103,7 +104,7 @@ func TestNode_CloseWithUnreadReplies(t *testing.T) {
 		n.SetDelay(time.Second, 0)
 		c.send("SET", "k", "v")
 		_ = c.Close()
-		passTime(time.Minute)
+		faketime.Advance(time.Minute)
 		require.Equal(t, "executed", n.Exists("k"), false)
 	})
 }
@@ -126,9 +127,9 @@ func TestNode_Clock(t *testing.T) {
 				connect(t, n).send("SET", "k", "v", "PX", "10000")
 				synctest.Wait()
 				tc.set(n)
-				passTime(4 * time.Second)
+				faketime.Advance(4 * time.Second)
 				require.Equal(t, "left", n.PTTL("k"), tc.left)
-				passTime(2 * tc.left)
+				faketime.Advance(2 * tc.left)
 				require.Equal(t, "there after its end", n.Exists("k"), false)
 			})
 		})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -25,10 +26,10 @@ import (
 func requireNextUserSafe(r *rig, wait time.Duration) {
 	r.t.Helper()
 	next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
-	sleep(wait)
+	faketime.Sleep(wait)
 	requirelock.Taken(r.t, r.newManager(redlock.Config{}), "a")
 	require.NoError(r.t, next.Err())
-	sleep(30 * time.Second)
+	faketime.Sleep(30 * time.Second)
 }
 
 // newPartitionedManager returns a manager that cannot dial one node while cut is set.
@@ -73,7 +74,7 @@ func TestWithToken_ImmediateReuse(t *testing.T) {
 					fault[1](r.nodes[2])
 					r.mustUnlock(first)
 					second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithAutoRenew())
-					advance(away)
+					faketime.Advance(away)
 					r.nodes[2].FailWith("del", "")
 					r.clearFaults(2)
 					requireStaysHeld(r, second)
@@ -100,9 +101,9 @@ func TestWithToken_BufferedRelease(t *testing.T) {
 				require.ErrorIs(t, first.Unlock(t.Context()), redlock.ErrNoQuorum)
 				_, err := r.TryLock(t.Context(), "b", redlock.WithTTL(time.Minute))
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
-				advance(5 * time.Second) // the connections have been given up
+				faketime.Advance(5 * time.Second) // the connections have been given up
 				each(r.nodes[:2], (*fakeredis.Node).Resume)
-				advance(time.Second)
+				faketime.Advance(time.Second)
 				second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithAutoRenew())
 				requireStaysHeld(r, second)
 				r.requireKeys("b", 0)
@@ -119,7 +120,7 @@ func TestWithToken_Canceled(t *testing.T) {
 		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(20*time.Millisecond, 20*time.Millisecond) })
 		_, err := r.TryLock(withTimeout(t, 10*time.Millisecond), "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		advance(cleanupTime)
+		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 0)
 		_, err = r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
 		require.NoError(t, err)
@@ -151,9 +152,9 @@ func TestWithToken_FailedAttempt(t *testing.T) {
 		r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Minute))
 		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second))
 		require.ErrorIs(t, err, redlock.ErrTaken)
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		refuse("")
-		advance(10 * time.Second)
+		faketime.Advance(10 * time.Second)
 		r.requireKeys("a", 2)
 	})
 }
@@ -166,7 +167,7 @@ func TestWithToken_RollBack(t *testing.T) {
 		each(r.nodes[1:4], func(node *fakeredis.Node) { node.Set("a", "thief", time.Minute) })
 		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
 		require.ErrorIs(t, err, redlock.ErrTaken)
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "mine")
 		require.Equal(t, "EXISTS a on node 4", r.nodes[4].Exists("a"), false)
 	})
@@ -178,7 +179,7 @@ func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := useClient(r, redis.Options{PoolSize: 1, PipelinePoolSize: -1})
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
-		sleep(4 * time.Second)
+		faketime.Sleep(4 * time.Second)
 		conn := c.Conn()
 		conn.Ping(t.Context())
 		time.AfterFunc(1500*time.Millisecond, func() { conn.Close() })
@@ -187,7 +188,7 @@ func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
 				t.Errorf("Unlock = %v, want ErrNoQuorum", err)
 			}
 		}()
-		sleep(1100 * time.Millisecond)
+		faketime.Sleep(1100 * time.Millisecond)
 		requireNextUserSafe(r, time.Second)
 	})
 }
@@ -199,15 +200,15 @@ func TestWithToken_ReleaseWaitsForLogin(t *testing.T) {
 		var slow atomic.Bool
 		useClient(r, redis.Options{ConnMaxIdleTime: time.Second, CredentialsProvider: func() (string, string) {
 			if slow.Swap(false) {
-				sleep(1500 * time.Millisecond)
+				faketime.Sleep(1500 * time.Millisecond)
 			}
 			return "", ""
 		}})
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))
-		sleep(4 * time.Second)
+		faketime.Sleep(4 * time.Second)
 		slow.Store(true)
 		go func() { _ = l.Unlock(t.Context()) }() // it may find the key expired, or time out
-		sleep(1100 * time.Millisecond)
+		faketime.Sleep(1100 * time.Millisecond)
 		require.Equal(t, "the release needed a login", !slow.Load(), true)
 		requireNextUserSafe(r, time.Second)
 	})
@@ -222,7 +223,7 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 			ls = append(ls, r.mustLock(r.Manager, fmt.Sprint(i)))
 		}
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(time.Second))
-		sleep(900 * time.Millisecond)
+		faketime.Sleep(900 * time.Millisecond)
 		for _, n := range r.nodes {
 			n.SetBuffer(16 << 20)
 			n.SetDelay(0, 300*time.Millisecond)
@@ -238,7 +239,7 @@ func TestWithToken_ReleaseWaitsForRoom(t *testing.T) {
 		}()
 		synctest.Wait()
 		r.setRoundTrip(0)
-		sleep(150 * time.Millisecond)
+		faketime.Sleep(150 * time.Millisecond)
 		requireNextUserSafe(r, time.Second)
 	})
 }
@@ -275,7 +276,7 @@ func TestWithToken_NextUser(t *testing.T) {
 		second := r.lockOnBareMajority(redlock.WithToken("job"), expiry)
 		cut.Store(false)
 		for range 50 {
-			advance(100 * time.Millisecond)
+			faketime.Advance(100 * time.Millisecond)
 			require.Equal(t, "EXISTS a on node 1", r.nodes[1].Exists("a"), true)
 		}
 		r.mustUnlock(second)
@@ -297,7 +298,7 @@ func TestWithToken_DelayedAcquire(t *testing.T) {
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("job")))
 		r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithToken("job"))
 		close(deliver)
-		advance(time.Second)
+		faketime.Advance(time.Second)
 		r.requireKeys("a", 3)
 	})
 }
@@ -310,7 +311,7 @@ func TestWithToken_AfterFailedUnlock(t *testing.T) {
 		r.nodes[0].Kill()
 		require.ErrorIs(t, first.Unlock(t.Context()), redlock.ErrNoQuorum)
 		r.nodes[0].Start()
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("job")))
 		r.requireKeys("a", 0)
 	})
@@ -321,9 +322,9 @@ func TestWithToken_TakeoverAfterTTL(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", jobToken)
-		advance(50 * time.Second)
+		faketime.Advance(50 * time.Second)
 		failUnlock(r, l)
-		advance(30 * time.Second)
+		faketime.Advance(30 * time.Second)
 		r.requireExclusion(r.mustLock(r.newManager(redlock.Config{}), "a", jobToken), r.Manager, jobToken)
 	})
 }
@@ -333,10 +334,10 @@ func TestWithToken_TakeoverNoExpiry(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		failUnlock(r, r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()))
-		advance(3500 * time.Millisecond)
+		faketime.Advance(3500 * time.Millisecond)
 		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()))
 		b := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithNoExpiry())
-		advance(time.Minute)
+		faketime.Advance(time.Minute)
 		r.requireExclusion(b, r.Manager, jobToken, redlock.WithNoExpiry())
 	})
 }
@@ -347,7 +348,7 @@ func TestWithToken_RepeatedUnlock(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		first := r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry())
 		failUnlock(r, first)
-		advance(3500 * time.Millisecond)
+		faketime.Advance(3500 * time.Millisecond)
 		require.NoError(t, r.mustLock(r.Manager, "a", jobToken, redlock.WithNoExpiry()).Detach())
 		b, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", "job")
 		require.NoError(t, err)
@@ -365,9 +366,9 @@ func TestWithToken_RefusedAttempt(t *testing.T) {
 		l := r.lockOnBareMajority(jobToken)
 		r.nodes[0].Blackhole(true)
 		go other.TryLock(t.Context(), "a", jobToken)
-		advance(10 * time.Millisecond)
+		faketime.Advance(10 * time.Millisecond)
 		r.mustExtend(l, time.Hour)
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		r.clearFaults(0)
 		r.requireExclusion(l, r.newManager(redlock.Config{}))
 	})
@@ -382,7 +383,7 @@ func TestWithToken_RollingLeftover(t *testing.T) {
 			r.nodes[i].Kill()
 			require.NoError(t, l.Unlock(t.Context()))
 			r.nodes[i].Start()
-			advance(10 * time.Second)
+			faketime.Advance(10 * time.Second)
 		}
 		r.requireKeys("a", 0)
 		r.mustLock(r.Manager, "a")
@@ -398,9 +399,9 @@ func TestWithToken_LeftoverLosesLock(t *testing.T) {
 		r.mustUnlock(l)
 		r.nodes[0].Start()
 		l = r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		advance(30 * time.Second)
+		faketime.Advance(30 * time.Second)
 		r.nodes[1].Kill()
-		advance(20 * time.Second)
+		faketime.Advance(20 * time.Second)
 		require.NoError(t, l.Err())
 	})
 }
@@ -411,7 +412,7 @@ func TestWithToken_DelayedTakeover(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		n := r.nodes[0]
 		failUnlock(r, r.mustLock(r.Manager, "a", jobToken))
-		advance(3 * time.Second)
+		faketime.Advance(3 * time.Second)
 		lock := r.mustLock(r.Manager, "a", jobToken)
 		commands := n.Commands()
 		takeover := commands[len(commands)-1]
