@@ -2,15 +2,7 @@
 # Each patch here removes a safety rule from the library or breaks a public
 # operation. This applies them one by one to a scratch copy, and runs the test that
 # the patch names: it must fail. A test that stays green proves nothing.
-#
-# The header of a patch, the lines before the first ---:
-#   Rule: <number>, or Operation: <name>
-#   <one sentence that says what is broken>
-#   Test: <package> <regular expression for go test -run>
-#   Says: <extended regular expression>
-# A package of ./test/integration needs servers. Tests that are separated by | must
-# all fail. Says is for a test that fails for several reasons: one line of the log
-# must match it.
+# README.md describes the header of a patch.
 #
 # Arguments, if any, are the patches to run. Works with bash 3.2.
 set -euo pipefail

@@ -18,6 +18,19 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
+// Locks, waiters and fencing tokens follow a slot that migrates.
+func TestCluster_Resharding(t *testing.T) {
+	t.Parallel()
+	onOneCluster(t, []clusterCase{
+		{"OpenMigration", testOpenMigration},
+		{"MigratedWaiter", testMigratedWaiter},
+		{"MigratedReplicas", testMigratedReplicas},
+		{"HookedRedirect", testHookedRedirect},
+		{"LostRedirect", testLostRedirect},
+		{"UnderLoad", testReshardingUnderLoad},
+	})
+}
+
 // A lock stays exclusive and usable at every stage of the migration of its slot.
 func testOpenMigration(t *testing.T, c *servers.Cluster) {
 	m := open(t, parse(t, c.URI()))
@@ -102,7 +115,7 @@ func testLostRedirect(t *testing.T, c *servers.Cluster) {
 
 // Resharding under contention causes no overlap, failed call, lost lock or leftover key, and
 // fencing tokens keep increasing.
-func testResharding(t *testing.T, c *servers.Cluster) {
+func testReshardingUnderLoad(t *testing.T, c *servers.Cluster) {
 	tag := "{" + t.Name() + "}"
 	managers := []*redlock.Manager{
 		open(t, parse(t, c.URI())),

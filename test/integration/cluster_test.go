@@ -22,34 +22,37 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// The subtests share a cluster and run in order, because they read its counters or move its slots.
-func TestCluster_Shared(t *testing.T) {
-	t.Parallel()
+// A clusterCase is a subtest on a cluster that it shares with others.
+type clusterCase struct {
+	name string
+	run  func(*testing.T, *servers.Cluster)
+}
+
+// onOneCluster runs the cases in order, because they read the cluster's counters or move its slots.
+func onOneCluster(t *testing.T, cases []clusterCase) {
+	t.Helper()
 	onEachKind(t, servers.Flavors(), func(t *testing.T, kind servers.Kind) {
 		c := servers.StartCluster(t, kind, servers.ClusterOptions{})
-		for _, test := range []struct {
-			name string
-			run  func(*testing.T, *servers.Cluster)
-		}{
-			{"NoBroadcast", testNoBroadcast},
-			{"Redsync", testRedsync},
-			{"RestartGuard", testRestartGuard},
-			{"TwoMembers", testTwoMembers},
-			{"DeadSeed", testDeadSeed},
-			{"SilentSeed", testSilentSeed},
-			{"SlowDial", testSlowDial},
-			{"ScriptFlush", testScriptFlush},
-			{"FirstRelease", testFirstRelease},
-			{"NoReplicaReads", testNoReplicaReads},
-			{"OpenMigration", testOpenMigration},
-			{"MigratedWaiter", testMigratedWaiter},
-			{"MigratedReplicas", testMigratedReplicas},
-			{"HookedRedirect", testHookedRedirect},
-			{"LostRedirect", testLostRedirect},
-			{"Resharding", testResharding},
-		} {
+		for _, test := range cases {
 			t.Run(test.name, func(t *testing.T) { test.run(t, c) })
 		}
+	})
+}
+
+// Locks work on a cluster whose slots stay where they are.
+func TestCluster_Stable(t *testing.T) {
+	t.Parallel()
+	onOneCluster(t, []clusterCase{
+		{"NoBroadcast", testNoBroadcast},
+		{"Redsync", testRedsync},
+		{"RestartGuard", testRestartGuard},
+		{"TwoMembers", testTwoMembers},
+		{"DeadSeed", testDeadSeed},
+		{"SilentSeed", testSilentSeed},
+		{"SlowDial", testSlowDial},
+		{"ScriptFlush", testScriptFlush},
+		{"FirstRelease", testFirstRelease},
+		{"NoReplicaReads", testNoReplicaReads},
 	})
 }
 

@@ -1,5 +1,5 @@
-// Package integration tests the library on real servers. README.md describes the two tiers,
-// and how to write a test.
+// Package integration tests the library on real servers. README.md describes how to run and
+// write a test.
 package integration
 
 import (

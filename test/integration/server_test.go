@@ -16,7 +16,7 @@ import (
 
 // onBothTransports runs test with a node for uri, and with a go-redis client for it.
 func onBothTransports(t *testing.T, uri string, test func(*testing.T, redlock.Node)) {
-	t.Run("direct", func(t *testing.T) { test(t, parse(t, uri)) })
+	t.Run("address", func(t *testing.T) { test(t, parse(t, uri)) })
 	t.Run("client", func(t *testing.T) {
 		options, err := redis.ParseURL(uri)
 		require.NoError(t, err)

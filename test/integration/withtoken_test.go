@@ -15,7 +15,7 @@ var badTokens = []string{"", strings.Repeat("x", 513), "a\nb", "\x1f", "a\u0085b
 
 // A lock is stored under a caller-chosen token. A second acquire with that token returns
 // ErrAlreadyHeld if a majority has it, and invalid tokens are rejected.
-func TestToken_CallerChosen(t *testing.T) {
+func TestWithToken_CallerChosen(t *testing.T) {
 	t.Parallel()
 	q := shared(t, 3)
 	ctx, m, other := t.Context(), q.manager(t, redlock.Config{}), q.manager(t, neverPolls)
@@ -55,7 +55,7 @@ func TestToken_CallerChosen(t *testing.T) {
 }
 
 // Each random token is unique and has at least 128 bits.
-func TestToken_Random(t *testing.T) {
+func TestWithToken_Default(t *testing.T) {
 	t.Parallel()
 	q := shared(t, 3)
 	m, seen := q.manager(t, redlock.Config{}), map[string]bool{}
