@@ -4,6 +4,9 @@ SHELL := /bin/bash
 GO ?= go
 FUZZTIME ?= 10s
 
+# Without their paths, all checkouts and worktrees share what the build cache has compiled.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+
 BIN := $(CURDIR)/.bin
 GOLANGCI_LINT := $(BIN)/golangci-lint-v2.15.0
 
@@ -43,7 +46,7 @@ help: ## List the targets
 unit: counts ## Test the published modules, without servers
 	@$(call suites,suite-unit)
 
-test: counts ## Run unit, and the main tests on one real Redis
+test: counts ## Run unit, and test/integration and test/cli on one real Redis
 	@$(call suites,suite-unit suite-main)
 
 test-all: counts ## Run every test, with the race detector and on every supported server
