@@ -2,15 +2,19 @@ package redlock_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -19,9 +23,18 @@ type fakeSentinel struct {
 	*fakeredis.Node
 
 	mu     sync.Mutex
-	master int  // of the rig's nodes; guarded by mu
-	epoch  int  // guarded by mu
-	secret bool // it does not report the epoch; guarded by mu
+	master int   // of the rig's nodes; guarded by mu
+	epoch  int   // guarded by mu
+	secret bool  // it does not report the epoch; guarded by mu
+	dead   []int // the connections that are silent; guarded by mu
+}
+
+// dropConnections makes the open connections silent.
+func (f *fakeSentinel) dropConnections() {
+	dead := f.Conns()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.dead = dead
 }
 
 func (f *fakeSentinel) setMaster(master, epoch int) {
@@ -35,6 +48,8 @@ func (f *fakeSentinel) reply(c fakeredis.Command) (a fakeredis.Action) {
 	defer f.mu.Unlock()
 	host, port, _ := strings.Cut(nodeAddress(f.master), ":")
 	switch {
+	case slices.Contains(f.dead, c.Conn):
+		a.Drop = true
 	case c.Name != "SENTINEL":
 	case strings.EqualFold(c.Args[0], "SENTINELS"):
 		a.Reply = array()
@@ -63,10 +78,16 @@ var sentinelAddresses = []string{"10.0.1.1:26379", "10.0.1.2:26379", "10.0.1.3:2
 // reporting the first of two nodes.
 func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *rig, fakes []*fakeSentinel)) {
 	t.Helper()
-	bubble(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
+	synctest.Test(t, func(t *testing.T) {
+		// The Sentinels outlive the rig. A failover client without one retries while it holds a mutex,
+		// and fake time stands still once another goroutine waits for that.
 		fakes := make([]*fakeSentinel, len(sentinelAddresses))
+		t.Cleanup(func() { each(fakes, (*fakeSentinel).Close) })
+		r := newRig(t, 2, redlock.Config{})
 		for i, address := range sentinelAddresses {
-			fakes[i] = &fakeSentinel{Node: r.net.Start(t, address)}
+			server, err := r.net.Add(address)
+			require.NoError(t, err)
+			fakes[i] = &fakeSentinel{Node: server}
 			fakes[i].SetMode("sentinel")
 			fakes[i].OnCommand(fakes[i].reply)
 			node.Sentinels = append(node.Sentinels, address)
@@ -75,6 +96,21 @@ func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *ri
 		r.Manager = r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
 		f(t, r, fakes)
 	})
+}
+
+// sentinelKinds are the ways to reach the master of behindSentinels.
+var sentinelKinds = map[string]func(*rig, dialer) redlock.Node{
+	"address": func(_ *rig, dial dialer) redlock.Node {
+		return redlock.Node{Sentinels: sentinelAddresses, Master: "leader", Dialer: dial}
+	},
+	"client": func(r *rig, dial dialer) redlock.Node {
+		client := redis.NewFailoverClient(&redis.FailoverOptions{
+			SentinelAddrs: slices.Clone(sentinelAddresses), MasterName: "leader",
+			Dialer: dial, Protocol: 2, DisableIdentity: true,
+		})
+		r.clients = append(r.clients, client)
+		return redlock.Client(client)
+	},
 }
 
 // requireMaster requires that a lock is stored on this node and not on the other.
@@ -108,6 +144,33 @@ func TestSentinel_Failover(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// An old master that stays reachable and is not demoted grants no held lock 1.5s after a failover, even
+// if the announcement is lost. If the connections to the Sentinels are dead as well, that takes up to 2s more.
+func TestSentinel_OldMaster(t *testing.T) {
+	t.Parallel()
+	for kind, node := range sentinelKinds {
+		for _, deadConnections := range []bool{false, true} {
+			t.Run(fmt.Sprint(kind, "/dead-connections=", deadConnections), func(t *testing.T) {
+				behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+					r.Manager = managerOn(r, node)(r.net.DialContext)
+					requireMaster(r, 0)
+					if deadConnections {
+						each(fakes, (*fakeSentinel).dropConnections)
+					}
+					each(fakes, func(f *fakeSentinel) { f.setMaster(1, 1) })
+					r.nodes[1].Set("held", "theirs", time.Minute)
+					faketime.Advance(1500*time.Millisecond + time.Millisecond)
+					if deadConnections {
+						_, _ = r.IsLocked(t.Context(), "held") // only a call makes a client query its Sentinel
+						faketime.Advance(2 * time.Second)
+					}
+					requirelock.Taken(t, r.Manager, "held")
+				})
+			})
+		}
 	}
 }
 

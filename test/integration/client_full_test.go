@@ -77,6 +77,7 @@ func (c *sentinelConn) Write(p []byte) (int, error) {
 }
 
 // A failover client that misses +switch-master gets no grant from the old master, which stays one.
+// TestSentinel_OldMaster in package redlock bounds the time that this takes.
 func TestClient_MissedSwitch(t *testing.T) {
 	t.Parallel()
 	b := &testbed{
@@ -139,9 +140,7 @@ func TestClient_MissedSwitch(t *testing.T) {
 	}
 	t.Run("dropped connections", func(t *testing.T) {
 		for _, f := range dropped {
-
 			require.Eventually(t, func() error { return findsHolder(f) })
-
 		}
 	})
 	t.Run("silent Sentinel", func(t *testing.T) {
