@@ -97,7 +97,7 @@ func (s *seat) read(w *waiter, in inbox) {
 	case in.released:
 		s.readRelease(in)
 	case in.missed && s.retries && !s.attemptDue:
-		reserved := s.reserved // a new subscription does not withdraw the offers to other waiters
+		reserved := s.reserved // the offers to other waiters still stand
 		s.attemptNext(causeDoubt, node.NoPermit)
 		s.reserved = reserved
 	case !s.started && s.behindHolder && w.heldHere():

@@ -56,14 +56,15 @@ func TestCluster_DeadMaster(t *testing.T) {
 }
 
 // checkLiveShards uses the last two shards while a call for the first is pending, and after it has failed.
-func checkLiveShards(ctx context.Context, m *redlock.Manager) error {
+func checkLiveShards(t *testing.T, m *redlock.Manager) error {
+	ctx := t.Context()
 	dead := make(chan error, 1)
 	go func() { dead <- cycle(ctx, m, shardTags[0]+rand.Text()) }()
 	for pending := true; pending; {
 		select {
 		case err := <-dead:
 			if !errors.Is(err, redlock.ErrNoQuorum) {
-				return fmt.Errorf("dead shard: error = %v, want ErrNoQuorum", err)
+				t.Errorf("dead shard: error = %v, want ErrNoQuorum", err)
 			}
 			pending = false
 		case <-time.After(20 * time.Millisecond):
@@ -169,7 +170,7 @@ func awaitLiveShards(t *testing.T, managers ...*redlock.Manager) {
 	require.Eventually(t, func() error {
 		var checks errgroup.Group
 		for _, m := range managers {
-			checks.Go(func() error { return checkLiveShards(t.Context(), m) })
+			checks.Go(func() error { return checkLiveShards(t, m) })
 		}
 		return checks.Wait()
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -149,22 +150,23 @@ func TestDefaults_Fairness(t *testing.T) {
 		return proxy.Pass
 	})
 	looper.send(t, "loop")
-	for range 5 {
-		// The looping process has further turns if this one is slow to join the queue.
+	var waits []int64 // in turns of the looping process
+	for range 7 {
 		require.Eventually(t, func() error {
 			if n := turns.Load(); n < 3 {
 				return fmt.Errorf("the looping process has had only %d turns", n)
 			}
-			turns.Store(0)
-			waited := int64(-1)
-			err := m.Do(t.Context(), resource, func(context.Context, *redlock.Lock) error {
-				waited = turns.Swap(0)
-				return nil
-			}, redlock.WithWait(require.Deadline))
-			if err != nil || waited < 0 || waited > maxTurns {
-				return fmt.Errorf("Do = %v after %d turns, want at most %d", err, waited, maxTurns)
-			}
 			return nil
 		})
+		turns.Store(0)
+		require.NoError(t, m.Do(t.Context(), resource, func(context.Context, *redlock.Lock) error {
+			waits = append(waits, turns.Swap(0))
+			return nil
+		}, redlock.WithWait(require.Deadline)))
+	}
+	// The looping process has further turns when this one is slow to join the queue.
+	fair := slices.DeleteFunc(slices.Clone(waits), func(n int64) bool { return n > maxTurns })
+	if len(fair) < 5 {
+		t.Errorf("Do waited for %d turns, want at most %d in five of them", waits, maxTurns)
 	}
 }

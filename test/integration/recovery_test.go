@@ -51,10 +51,11 @@ var events = []event{
 //
 //   - A new manager can acquire a lock, and so can a running one.
 //   - A manager uses few of the application's connections.
-//   - A renewed lock survives.
+//   - A renewed lock keeps its key, and is renewed again.
 //   - No lock has two holders.
 //
-// The tests of package redlock bound, in fake time, how long a recovery takes.
+// The tests of package redlock bound, in fake time, how long a recovery takes, and check that
+// a lock with the default TTL outlasts it.
 func TestRecovery(t *testing.T) {
 	t.Parallel()
 	for _, top := range []struct {
