@@ -316,6 +316,7 @@ func (tr *transcript) ofSentinel(t *testing.T) {
 		})
 		r.connect()
 		synctest.Wait()
+		fakes[0].OnCommand(fakes[0].reply) // what Close sends depends on a race with closing the connection
 	})
 	tr.title("a Sentinel, in no order")
 	slices.Sort(lines)
