@@ -40,7 +40,7 @@ func Port() int {
 		}
 		port := next
 		next++
-		if ln, err := net.Listen("tcp", Addr(port)); err == nil {
+		if ln, err := Listen(Addr(port)); err == nil {
 			_ = ln.Close()
 			return port
 		}

@@ -158,7 +158,7 @@ func (p *Proxy) listen() error {
 	if p.listener != nil {
 		return nil
 	}
-	listener, err := net.Listen("tcp", p.Addr)
+	listener, err := loopback.Listen(p.Addr)
 	if err != nil {
 		return err
 	}
