@@ -36,8 +36,8 @@ test_modules = status=0; \
 	done; \
 	exit $$status
 
-.PHONY: help unit test test-all suite-unit suite-main suite-race suite-full suite-fencing counts newest simulate
-.PHONY: servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
+.PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full suite-fencing
+.PHONY: counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
 .PHONY: bench bench-matrix bench-contention bench-deployments bench-recipes bench-check
 
 help: ## List the targets
@@ -47,7 +47,7 @@ unit: counts ## Test the published modules, without servers
 	@$(call suites,suite-unit)
 
 test: counts ## Run unit, and test/integration and test/cli on one real Redis
-	@$(call suites,suite-unit suite-main)
+	@$(call suites,suite-unit suite-integration suite-cli)
 
 test-all: counts ## Run every test, with the race detector and on every supported server
 	@$(call suites,suite-race suite-full suite-fencing)
@@ -55,8 +55,13 @@ test-all: counts ## Run every test, with the race detector and on every supporte
 suite-unit: counts
 	@$(call test_modules,$(PUBLISHED))
 
-suite-main: counts redis
-	@cd test && $(COUNTS) run "module test" $(GO_TEST) $(ON_SERVERS) ./integration ./cli
+suite-integration: counts redis
+	@cd test && $(COUNTS) run test/integration $(GO_TEST) $(ON_SERVERS) ./integration
+
+# It runs alone, because each of its processes has its own session. Linux divides the processors
+# among sessions, so on a busy machine the servers of another suite would get very little.
+suite-cli: counts redis
+	@cd test && $(COUNTS) run test/cli $(GO_TEST) $(ON_SERVERS) ./cli
 
 # A thousand periods would take minutes with the race detector.
 suite-race: counts
