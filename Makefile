@@ -36,8 +36,8 @@ test_modules = status=0; \
 	done; \
 	exit $$status
 
-.PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full suite-fencing
-.PHONY: counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
+.PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
+.PHONY: suite-rest suite-fencing counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
 .PHONY: bench bench-matrix bench-contention bench-deployments bench-recipes bench-check
 
 help: ## List the targets
@@ -50,7 +50,7 @@ test: counts ## Run unit, and test/integration and test/cli on one real Redis
 	@$(call suites,suite-unit suite-integration suite-cli)
 
 test-all: counts ## Run every test, with the race detector and on every supported server
-	@$(call suites,suite-race suite-full suite-fencing)
+	@$(call suites,suite-race suite-full suite-rest suite-fencing)
 
 suite-unit: counts
 	@$(call test_modules,$(PUBLISHED))
@@ -68,8 +68,13 @@ suite-race: counts
 	@$(call test_modules,$(PUBLISHED),-race)
 	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$' ./recipes -periods 1000
 
+# The integration tests run alone, because the other suites keep the processors busy with compiling.
 suite-full: counts servers
-	@$(call test_modules,test,-race -tags full $(ON_SERVERS))
+	@cd test && $(COUNTS) run test/integration $(GO_TEST) -race -tags full $(ON_SERVERS) ./integration
+
+suite-rest: counts servers
+	@cd test && $(COUNTS) run "rest of test" $(GO_TEST) -race -tags full $(ON_SERVERS) \
+		$$($(GO) list -tags full ./... | grep -v '/integration$$')
 
 # The S3 server is compiled first, so that this does not count against the timeout of the tests.
 suite-fencing: counts redis postgresql

@@ -114,8 +114,9 @@ func (f contenders) contend(ctx context.Context, t *testing.T, held []*redlock.L
 
 // With default settings, 1,000 renewed locks survive a restart of all five nodes, one at a
 // time. Contending managers make progress throughout, and no two holders overlap.
+//
+// It does not run in parallel, because the renewals must keep up with the default TTL.
 func TestRestart_Rolling(t *testing.T) {
-	t.Parallel()
 	// The AOF survives a killed process without fsync, so the disk's speed does not matter.
 	q := own(t, 5, servers.Options{Durable: true, Config: []string{"appendfsync no"}})
 	f := contenders{newWatcher(t, q.servers), newWatcher(t, q.servers), newWatcher(t, q.servers)}
