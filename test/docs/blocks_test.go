@@ -119,12 +119,14 @@ func runShell(t *testing.T, line string) error {
 		line = fmt.Sprintf(`export GOBIN=%q; %s && "$GOBIN"/redlock --help`, t.TempDir(), line)
 	case strings.HasPrefix(line, "REDLOCK_NODES="):
 		line += `; printf %s "$REDLOCK_NODES"`
-	case program != "go run" && program != "go doc":
+	case program == "go doc": // it looks up every module in the graph, which no build has downloaded
+		line = fmt.Sprintf("GOPROXY=%q go list -m all >/dev/null && %s", os.Getenv("GOPROXY"), line)
+	case program != "go run":
 		return errors.New("runShell cannot check this kind of command")
 	}
 	shell := exec.CommandContext(t.Context(), "sh", "-c", line)
 	shell.Dir = root
-	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=", "GOFLAGS=")
+	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=", "GOFLAGS=-trimpath") // as the build cache has it
 	out, err := shell.CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), wanted) {
 		return fmt.Errorf("%v\n%s", err, out)
