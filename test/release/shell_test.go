@@ -30,7 +30,7 @@ func newRepository(t *testing.T, cache string) shell {
 		"GONOPROXY=" + path.Dir(rootModule), // go also looks up each prefix of a package path as a module
 		"GOSUMDB=off",
 		"GOMODCACHE=" + cache,
-		"GOFLAGS=-modcacherw",
+		"GOFLAGS=-modcacherw -trimpath", // without their paths, what was compiled from the usual cache is reused
 		"GOWORK=off",
 		"MAKEFLAGS=",
 		"GIT_CONFIG_GLOBAL=" + os.DevNull,
