@@ -22,6 +22,7 @@ linters:
           files:
             - "**/redlock/*.go"
             - "**/internal/link/*.go"
+            - "**/internal/link/*/*.go"
             - "**/internal/node/*.go"
             - "**/internal/scripts/*.go"
             - "**/internal/settings/*.go"

@@ -186,7 +186,11 @@ func TestCluster_Recovery(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			onClusters(t, func(t *testing.T, c *clusterRig) {
-				requireRecovery(t, c.net, c.newManagerVia, func() { event(c) })
+				limit := recoveryTime
+				if c.kind.client && name == "frozen-master" { // the client may be loading its slot map from that master
+					limit += defaultReadTimeout
+				}
+				requireRecovery(t, c.net, c.newManagerVia, limit, func() { event(c) })
 			})
 		})
 	}

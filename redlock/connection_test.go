@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"runtime"
@@ -11,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
@@ -207,16 +210,87 @@ func TestConnection_DistantNodes(t *testing.T) {
 	}
 }
 
-// Connecting takes one round trip after the dial, whatever the settings.
+// The handshake takes one round trip, whatever the settings. Behind a Dialer, the first connection takes
+// one more, because the check for a load balancer cannot dial concurrently.
 func TestConnection_Handshake(t *testing.T) {
 	t.Parallel()
+	const roundTrip = 100 * time.Millisecond
 	nodes := []redlock.Node{{Host: "10.0.0.1", Password: "secret", DB: 2, ClientName: "billing"}}
 	bubble(t, 1, redlock.Config{Nodes: nodes}, func(t *testing.T, r *rig) {
 		r.nodes[0].SetPassword("secret")
-		r.setRoundTrip(100 * time.Millisecond)
+		r.setRoundTrip(roundTrip)
 		start := time.Now()
 		r.mustLock(r.Manager, "a")
-		require.Equal(t, "elapsed time", time.Since(start), 300*time.Millisecond)
+		require.Equal(t, "time of the first lock", time.Since(start), 4*roundTrip)
+
+		r.nodes[0].KillClients()
+		faketime.Advance(roundTrip / 2) // until the manager learns of it
+		start = time.Now()
+		r.mustLock(r.Manager, "b")
+		require.Equal(t, "time to dial, shake hands and lock", time.Since(start), 3*roundTrip)
+	})
+}
+
+// First use gets the credentials once, and never calls the Dialer concurrently.
+func TestConnection_FirstUse(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		var logins, dialing atomic.Int32
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{
+			Host: nodeHost(0),
+			Credentials: func(context.Context) (string, string, error) {
+				logins.Add(1)
+				return "", "", nil
+			},
+			Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
+				defer dialing.Add(-1)
+				if dialing.Add(1) > 1 {
+					t.Error("the Dialer was called concurrently")
+				}
+				return r.net.DialContext(ctx, network, address)
+			},
+		}}})
+		r.mustUnlock(r.mustLock(m, "a"))
+		require.Equal(t, "calls of Credentials", logins.Load(), 1)
+	})
+}
+
+// A Dialer that has only one connection is enough, however it answers further calls.
+func TestConnection_OnlyOne(t *testing.T) {
+	t.Parallel()
+	type answer func(ctx context.Context, only net.Conn) (net.Conn, error)
+	fails := func(context.Context, net.Conn) (net.Conn, error) { return nil, errors.New("no more connections") }
+	blocks := func(ctx context.Context, _ net.Conn) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	repeats := func(_ context.Context, only net.Conn) (net.Conn, error) { return only, nil }
+	type row struct {
+		again    answer
+		onClient bool
+	}
+	forEachCase(t, 1, redlock.Config{}, map[string]row{
+		"fails": {again: fails}, "blocks": {again: blocks}, "repeats": {again: repeats},
+		"client fails": {fails, true}, "client blocks": {blocks, true},
+	}, func(t *testing.T, r *rig, c row) {
+		r.setRoundTrip(rtt)
+		only, err := r.net.DialContext(t.Context(), "tcp", nodeAddress(0))
+		require.NoError(t, err)
+		var used atomic.Bool
+		node := redlock.Node{Host: nodeHost(0), Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			if used.Swap(true) {
+				return c.again(ctx, only)
+			}
+			return only, nil
+		}}
+		if c.onClient {
+			node = redlock.Client(r.newClient(redis.Options{Dialer: node.Dialer}))
+		}
+		lock := r.mustLock(r.newManager(redlock.Config{Nodes: []redlock.Node{node}}), "a", redlock.WithAutoRenew())
+		faketime.Advance(2 * lock.TTL())
+		r.mustUnlock(lock)
+		r.requireKeys("a", 0)
 	})
 }
 

@@ -7,6 +7,8 @@ import (
 	"time"
 	"weak"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/settings"
 )
@@ -27,6 +29,7 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 			RestartGuard:   wholeMilliseconds(m.cfg.RestartGuard),
 			ReplicaTimeout: m.cfg.replicaTimeout(),
 			ReplyTimeout:   max(time.Second, 4*m.cfg.NodeTimeout),
+			LookupWait:     min(m.cfg.timeouts(m.cfg.TTL).majority/2, maxStragglerWait),
 			Registry:       registry,
 			Alone:          len(m.cfg.Nodes) == 1,
 			Log: func(level slog.Level, msg string, args ...any) {
@@ -40,7 +43,7 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 				}
 			},
 			OnReturn: m.scheduler.hastenAll,
-			Watchful: m.watchful(),
+			Watchful: m.watchful(m.cfg.Nodes[i]),
 		}
 		cfg.Settings.ConnectTimeout = cmp.Or(cfg.Settings.ConnectTimeout, defaultConnectTimeout)
 		if len(cfg.Settings.Sentinels) > 0 {
@@ -53,9 +56,12 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 
 // watchful returns the condition under which a restart must be noticed at once: a quarantine begins
 // only then, and so does the repair of renewed locks, which has to end before the next node restarts.
-func (m *Manager) watchful() func() bool {
+// An idle manager leaves the permits of a client's Limiter to the application.
+func (m *Manager) watchful(n Node) func() bool {
+	client, _ := settings.UnwrapClient(n.Client).(*redis.Client)
+	limited := client != nil && client.Options().Limiter != nil
 	switch {
-	case m.cfg.RestartGuard > 0:
+	case m.cfg.RestartGuard > 0 && !limited:
 		return func() bool { return true }
 	case len(m.cfg.Nodes) > 1:
 		return m.scheduler.hasRenewals

@@ -18,8 +18,13 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// outage is how long an event lasts in which nobody can lock: almost half the default TTL.
-const outage = 4500 * time.Millisecond
+const (
+	// outage is how long an event lasts in which nobody can lock: almost half the default TTL.
+	outage = 4500 * time.Millisecond
+
+	recoveryTime       = 2 * time.Second
+	defaultReadTimeout = 5 * time.Second // of a go-redis client
+)
 
 // serverEvents are the routine events that leave a master in place.
 var serverEvents = map[string]func(r *rig){
@@ -48,7 +53,7 @@ func TestRecovery_Server(t *testing.T) {
 	} {
 		t.Run(kind, func(t *testing.T) {
 			forEachCase(t, 1, redlock.Config{}, serverEvents, func(t *testing.T, r *rig, event func(*rig)) {
-				requireRecovery(t, r.net, managerOn(r, node), func() { event(r) })
+				requireRecovery(t, r.net, managerOn(r, node), recoveryTime, func() { event(r) })
 			})
 		})
 	}
@@ -72,7 +77,7 @@ func TestRecovery_Sentinel(t *testing.T) {
 			t.Run(kind+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, sentinels []*fakeSentinel) {
-					requireRecovery(t, r.net, managerOn(r, node), func() { event(r, sentinels) })
+					requireRecovery(t, r.net, managerOn(r, node), recoveryTime, func() { event(r, sentinels) })
 				})
 			})
 		}
@@ -111,16 +116,19 @@ func pauseWrites(n *fakeredis.Node) (unpause func()) {
 // requireRecovery runs an event beside a busy and an idle manager, which each renew a lock. The
 // event returns when a new manager could acquire a lock. Then:
 //
-//   - Both managers acquire a lock within two seconds.
+//   - Both managers acquire a lock within limit.
 //   - Their renewed locks survive, and never have a second holder.
 //   - They have dialed no server in a tight loop, and hardly dial once they have recovered.
-func requireRecovery(t *testing.T, network *fakeredis.Net, newManager func(dialer) *redlock.Manager, event func()) {
+func requireRecovery(
+	t *testing.T, network *fakeredis.Net, newManager func(dialer) *redlock.Manager, limit time.Duration, event func(),
+) {
 	t.Helper()
 	meters := []*dialMeter{{network: network}, {network: network}}
 	busy, idle := newManager(meters[0].dial), newManager(meters[1].dial)
+	ttl := 10*time.Second + 2*(limit-recoveryTime) // the default, unless the outage lasts longer
 	var locks []*redlock.Lock
 	for _, m := range []*redlock.Manager{busy, idle} {
-		lock, err := m.TryLock(t.Context(), slotTag+rand.Text(), redlock.WithAutoRenew())
+		lock, err := m.TryLock(t.Context(), slotTag+rand.Text(), redlock.WithAutoRenew(), redlock.WithTTL(ttl))
 		require.NoError(t, err)
 		locks = append(locks, lock)
 	}
@@ -130,7 +138,7 @@ func requireRecovery(t *testing.T, network *fakeredis.Net, newManager func(diale
 
 	event()
 	for _, recovery := range []<-chan time.Duration{timeToLock(t, busy), timeToLock(t, idle)} {
-		require.Between(t, "the time to recover", require.Receive(t, "a lock", recovery), 0, 2*time.Second)
+		require.Between(t, "the time to recover", require.Receive(t, "a lock", recovery), 0, limit)
 	}
 	for _, meter := range meters {
 		succeeded, failed := meter.takePeaks()

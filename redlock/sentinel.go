@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
+	"github.com/redlock-go/redlock/internal/link/direct"
 	"github.com/redlock-go/redlock/internal/settings"
 )
 
@@ -29,13 +30,13 @@ type sentinelResolver struct {
 	field     string        // the node's path in the configuration
 	timeout   time.Duration // for the first reply
 	addresses []string
-	sentinels []*link.Sentinel
+	sentinels []*direct.Sentinel
 	epoch     atomic.Uint64 // of the last accepted report
 }
 
 // A sentinelReport is one Sentinel's reply.
 type sentinelReport struct {
-	link.Master
+	direct.Master
 	err      error
 	sentinel int
 }
@@ -43,7 +44,7 @@ type sentinelReport struct {
 func newSentinelResolver(cfg *settings.Node, field string) *sentinelResolver {
 	s := &sentinelResolver{master: cfg.Master, field: field, timeout: cfg.ConnectTimeout, addresses: cfg.Sentinels}
 	for _, address := range cfg.Sentinels {
-		s.sentinels = append(s.sentinels, link.NewSentinel(link.Config{
+		s.sentinels = append(s.sentinels, direct.NewSentinel(link.Config{
 			Network: "tcp", Address: address, Dialer: cfg.Dialer, TLS: cfg.SentinelTLSFor,
 			Credentials: func(context.Context) (string, string, error) {
 				return cfg.SentinelUsername, cfg.SentinelPassword, nil
@@ -100,7 +101,7 @@ func (s *sentinelResolver) lookup(ctx context.Context) []sentinelReport {
 	reports := make([]sentinelReport, len(s.sentinels))
 	for i, sentinel := range s.sentinels {
 		reports[i].err = errors.New("did not reply in time")
-		sentinel.Lookup(s.master, func(master link.Master, err error) { arrived <- sentinelReport{master, err, i} })
+		sentinel.Lookup(s.master, func(master direct.Master, err error) { arrived <- sentinelReport{master, err, i} })
 	}
 	for range s.sentinels {
 		select {
@@ -116,7 +117,7 @@ func (s *sentinelResolver) lookup(ctx context.Context) []sentinelReport {
 }
 
 // choose returns the master to use, or the zero value. Ties go to the Sentinel that is listed first.
-func (s *sentinelResolver) choose(reports []sentinelReport) (best link.Master) {
+func (s *sentinelResolver) choose(reports []sentinelReport) (best direct.Master) {
 	support := make(map[string]int)
 	for _, r := range reports {
 		if r.err == nil {
@@ -131,7 +132,7 @@ func (s *sentinelResolver) choose(reports []sentinelReport) (best link.Master) {
 	}
 	// An older epoch is stale, unless a majority reports it because the master was reconfigured.
 	if best.Epoch < s.epoch.Load() && support[best.Address] < majority(len(reports)) {
-		return link.Master{}
+		return direct.Master{}
 	}
 	return best
 }

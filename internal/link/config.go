@@ -24,14 +24,14 @@ type Config struct {
 	Client     redis.UniversalClient // the user's client; if set, replaces all of the above
 	BareClient redis.UniversalClient // Client without its wrappers
 
-	Scripts   *ScriptSet // loaded by the handshake; may be nil
-	KeyPrefix string     // of the keys that the ACL allows
+	Scripts ScriptSet
 
 	Replicas       int           // how many replicas must acknowledge a write
 	ReplicaTimeout time.Duration // the timeout of WAIT
 
 	ConnectTimeout time.Duration // for dial, TLS, handshake and barrier together
 	ReplyTimeout   time.Duration // a connection that owes a reply and is silent for this long is dead
+	LookupWait     time.Duration // how long commands may wait for a failover client to look up its master
 
 	// Watchful reports whether a restart of the server must be noticed while no commands are sent. It may
 	// be nil, and must not block. Only a client's pool needs it, because that hides the loss of a connection.

@@ -42,20 +42,20 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 
 var errTLSHandshake = errors.New("TLS handshake")
 
-// explain turns a failure to connect into a [Fault] if it is one, and otherwise adds a hint.
-func (cfg *Config) explain(err error) error {
+// Explain turns a failure to connect into a [Fault] if it is one, and otherwise adds a hint.
+func (cfg *Config) Explain(err error) error {
 	if fault, ok := errors.AsType[*Fault](err); ok {
 		return fault
 	}
-	reached := !isDialError(err)
+	reached := !IsDialError(err)
 	hint := ""
 	switch {
 	case errors.Is(err, errTLSHandshake):
 		hint = " (perhaps it does not use TLS)"
-	case reached && isDisconnect(err):
+	case reached && IsDisconnect(err):
 		hint = " (perhaps it requires TLS or a client certificate, or has just stopped)"
 	}
-	if isTimeout(err) {
+	if IsTimeout(err) {
 		return fmt.Errorf("no connection within %v%s", cfg.ConnectTimeout, hint)
 	}
 	for _, known := range knownFaults {
@@ -67,24 +67,26 @@ func (cfg *Config) explain(err error) error {
 	return fmt.Errorf("connect: %w%s", Sanitize(err), hint)
 }
 
-func isTimeout(err error) bool {
+// IsTimeout reports whether a deadline has caused err.
+func IsTimeout(err error) bool {
 	network, ok := errors.AsType[net.Error](err)
 	return ok && network.Timeout()
 }
 
-func isDisconnect(err error) bool {
+// IsDisconnect reports whether the server has closed the connection.
+func IsDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
 		errors.Is(err, io.ErrClosedPipe)
 }
 
-// isDialError reports whether err occurred before the server was reached.
-func isDialError(err error) bool {
+// IsDialError reports whether err occurred before the server was reached.
+func IsDialError(err error) bool {
 	network, ok := errors.AsType[*net.OpError](err)
 	return ok && network.Op == "dial"
 }
 
 func asDialError(err error) error {
-	if isDialError(err) {
+	if IsDialError(err) {
 		return err
 	}
 	return &net.OpError{Op: "dial", Err: err}

@@ -2,136 +2,62 @@ package link
 
 import (
 	"crypto/fips140"
-	"crypto/sha1" //nolint:gosec // Redis names scripts by their SHA-1
+	"crypto/sha1"
 	"encoding/hex"
 	"slices"
-	"strings"
 )
 
 // A Script is a Lua script.
-type Script struct{ Source string }
-
-// A ScriptSet is a group of scripts that a handshake loads together. It ends with a marker, which is
-// never run and names the others. A server that has the first script and the marker is taken to have them
-// all. If its cache was flushed while they were being loaded, it lacks the first.
-type ScriptSet struct {
-	scripts []*Script
-	marker  string // its digest
-	digests map[*Script]string
+type Script struct {
+	Source string
+	digest string // empty unless the script is in a ScriptSet
 }
+
+// A ScriptSet is the scripts that a handshake loads if the server lacks any, so that a user who may
+// not send EVAL can call them. A command that finds its script missing all the same is sent again with
+// [Request.SendSource]. A nil ScriptSet is empty.
+type ScriptSet []*Script
 
 // NewScriptSet returns the set of the given scripts.
-func NewScriptSet(scripts ...*Script) *ScriptSet {
-	s := &ScriptSet{digests: make(map[*Script]string)}
-	var all strings.Builder
+func NewScriptSet(scripts ...*Script) ScriptSet {
 	for _, script := range scripts {
-		s.add(script)
-		all.WriteString(s.digests[script])
+		var sum [sha1.Size]byte
+		// The digest is a name and protects nothing, but would panic under GODEBUG=fips140=only.
+		fips140.WithoutEnforcement(func() { sum = sha1.Sum([]byte(script.Source)) }) //nolint:gosec // see above
+		script.digest = hex.EncodeToString(sum[:])
 	}
-	marker := &Script{Source: "return 'redlock " + digest(all.String()) + "'"}
-	s.add(marker)
-	s.marker = s.digests[marker]
-	return s
+	return scripts
 }
 
-func (s *ScriptSet) add(script *Script) {
-	s.scripts = append(s.scripts, script)
-	s.digests[script] = digest(script.Source)
-}
-
-func digest(source string) string {
-	var sum [sha1.Size]byte
-	// The digest is a name and protects nothing, but would panic under GODEBUG=fips140=only.
-	fips140.WithoutEnforcement(func() { sum = sha1.Sum([]byte(source)) }) //nolint:gosec // see above
-	return hex.EncodeToString(sum[:])
-}
-
-// existsCommands returns the commands that ask whether a server has the set, which may be nil.
-func (s *ScriptSet) existsCommands() [][]string {
-	if s == nil {
+// existsCommands returns the commands that ask whether a server has the scripts.
+func (s ScriptSet) existsCommands() [][]string {
+	if len(s) == 0 {
 		return nil
 	}
-	return [][]string{{"SCRIPT", "EXISTS", s.digests[s.scripts[0]], s.marker}}
-}
-
-// A scriptState is whether a server had the scripts before the handshake.
-type scriptState uint8
-
-const (
-	scriptsUnknown scriptState = iota // it has refused to tell
-	scriptsMissing
-	scriptsPresent
-)
-
-// parseScriptState interprets the replies to existsCommands.
-func parseScriptState(replies []Reply) scriptState {
-	switch {
-	case len(replies) == 0 || len(replies[0].Items) != 2:
-		return scriptsUnknown
-	case replies[0].Items[0].N == 1 && replies[0].Items[1].N == 1:
-		return scriptsPresent
+	args := []string{"SCRIPT", "EXISTS"}
+	for _, script := range s {
+		args = append(args, script.digest)
 	}
-	return scriptsMissing
+	return [][]string{args}
 }
 
-func (s *ScriptSet) loadCommands() (commands [][]string) {
-	for _, script := range s.scripts {
+// allExist interprets the replies to existsCommands.
+func allExist(replies []Reply) bool {
+	missing := func(r Reply) bool { return !r.IsInteger(1) }
+	return len(replies) > 0 && len(replies[0].Items) > 0 && !slices.ContainsFunc(replies[0].Items, missing)
+}
+
+// Load loads the scripts on a server that has been described, unless it has them. If it refuses one,
+// they are all sent in full.
+func (s ScriptSet) Load(server *Server, exec Exec) error {
+	if server.HasScripts || len(s) == 0 {
+		return nil
+	}
+	var commands [][]string
+	for _, script := range s {
 		commands = append(commands, []string{"SCRIPT", "LOAD", script.Source})
 	}
-	return commands
-}
-
-// load makes the scripts callable by digest on a server that has been described. If the server refuses
-// one, they are sent in full.
-func (s *ScriptSet) load(server *Server, exec Exec) error {
-	if s == nil {
-		return nil
-	}
-	if server.scripts != scriptsPresent {
-		replies, err := exec(s.loadCommands()...)
-		if err != nil || slices.ContainsFunc(replies, func(r Reply) bool { return r.Kind == KindError }) {
-			return err
-		}
-	}
-	server.digests = s.digests
-	return nil
-}
-
-// loadAheadLocked is like load, but puts the scripts ahead of a connection's first commands, which
-// saves a round trip.
-func (s *ScriptSet) loadAheadLocked(c *conn) {
-	c.server.digests = s.digests
-	done := func(r *Result) {
-		if r.Reply.Kind == KindError {
-			c.server.digests = nil
-		}
-	}
-	for _, args := range s.loadCommands() {
-		_ = c.sendLocked(&query{args, done}, Background) // the queue is empty
-	}
-}
-
-// emptyScriptCommand shows whether the server runs scripts. Its argument is for hooks that expect a key.
-var emptyScriptCommand = []string{"EVAL", "return 1", "0", ""}
-
-// Eval runs a script that is not part of the set, during a handshake. A server that has the set has
-// probably seen this script too, so it gets the digest first. An ACL that denies EVAL fails the call even
-// then, or nobody would notice it before the server's next restart.
-func (s *Server) Eval(exec Exec, script *Script, args ...string) (Reply, error) {
-	if s.scripts == scriptsPresent {
-		replies, err := exec(emptyScriptCommand, append([]string{"EVALSHA", digest(script.Source)}, args...))
-		switch {
-		case err != nil:
-			return Reply{}, err
-		case replies[0].Kind == KindError:
-			return replies[0], nil
-		case !replies[1].HasCode("NOSCRIPT"):
-			return replies[1], nil
-		}
-	}
-	replies, err := exec(append([]string{"EVAL", script.Source}, args...))
-	if err != nil {
-		return Reply{}, err
-	}
-	return replies[0], nil
+	replies, err := exec(commands...)
+	server.HasScripts = err == nil && !slices.ContainsFunc(replies, func(r Reply) bool { return r.Kind == KindError })
+	return err
 }

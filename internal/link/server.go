@@ -18,10 +18,9 @@ type Server struct {
 	ClientID       int64    // of our connection
 	Members        []string // the IDs of a cluster's nodes
 
-	demoted     bool     // the member that has described a cluster is a replica
-	roleCommand []string // repeats the check of Role
-	scripts     scriptState
-	digests     map[*Script]string // of the scripts that the server has loaded
+	Demoted     bool     // the member that has described a cluster is a replica
+	RoleCommand []string // repeats the check of Role
+	HasScripts  bool     // it has loaded Config.Scripts, so they are called by their digests
 }
 
 // IsCluster reports whether the server is part of a Redis Cluster.
@@ -30,38 +29,52 @@ func (s *Server) IsCluster() bool { return s.Mode == "cluster" }
 // HasShardedPubSub reports whether subscriptions use SSUBSCRIBE, and so need SPUBLISH.
 func (s *Server) HasShardedPubSub() bool { return s.IsCluster() && s.MajorVersion >= 7 }
 
+// The commands that identify a server.
 var (
-	helloCommand           = []string{"HELLO"} // without an argument, Redis keeps the connection's protocol
-	infoServerCommand      = []string{"INFO", "server"}
-	infoReplicationCommand = []string{"INFO", "replication"}
+	InfoServerCommand      = []string{"INFO", "server"}
+	InfoReplicationCommand = []string{"INFO", "replication"}
 )
 
-// describeCommands returns the commands that identify a server and ask for the scripts. A proxy or an
-// ACL may deny any of them, so HELLO and INFO back each other up.
-func (cfg *Config) describeCommands(hello []string) [][]string {
-	commands := [][]string{hello, infoServerCommand, infoReplicationCommand, {"INFO", "memory"}}
+// DescribeCommands returns the commands with which a server describes itself, and tells whether it has the scripts.
+func (cfg *Config) DescribeCommands() [][]string {
+	commands := [][]string{InfoServerCommand, InfoReplicationCommand, {"INFO", "memory"}}
 	return append(commands, cfg.Scripts.existsCommands()...)
 }
 
-// describe interprets the replies to describeCommands.
-func (cfg *Config) describe(helloSent []string, replies []Reply) Server {
-	hello, info, replication, memory := &replies[0], &replies[1], &replies[2], &replies[3]
-	s := Server{
-		Role:           cmp.Or(role(hello), role(replication)),
-		Mode:           cmp.Or(string(hello.Field("mode").Text), info.infoField("redis_mode"), info.infoField("server_mode")),
+// Describe interprets the replies to [Config.DescribeCommands].
+func Describe(replies []Reply) Server {
+	info, replication, memory := &replies[0], &replies[1], &replies[2]
+	return Server{
+		Role:           role(replication),
+		Mode:           cmp.Or(info.infoField("redis_mode"), info.infoField("server_mode")),
 		RunID:          info.infoField("run_id"),
+		MajorVersion:   majorVersion(info.infoField("redis_version")),
 		EvictionPolicy: memory.infoField("maxmemory_policy"),
-		ClientID:       hello.Field("id").N,
-		roleCommand:    helloSent,
-		scripts:        parseScriptState(replies[4:]),
+		RoleCommand:    InfoReplicationCommand,
+		HasScripts:     allExist(replies[3:]),
 	}
-	if role(hello) == "" && s.Role != "" {
-		s.roleCommand = infoReplicationCommand
-	}
-	major, _, _ := strings.Cut(cmp.Or(string(hello.Field("version").Text), info.infoField("redis_version")), ".")
-	s.MajorVersion, _ = strconv.Atoi(major)
-	return s
 }
+
+// AddHello completes the description with the reply to a HELLO command. A proxy or an ACL may deny
+// either HELLO or INFO, so they back each other up.
+func (s *Server) AddHello(command []string, reply *Reply) {
+	if role(reply) != "" || s.Role == "" {
+		s.RoleCommand = command
+	}
+	s.Role = cmp.Or(role(reply), s.Role)
+	s.Mode = cmp.Or(string(reply.Field("mode").Text), s.Mode)
+	s.MajorVersion = cmp.Or(majorVersion(string(reply.Field("version").Text)), s.MajorVersion)
+	s.ClientID = reply.Field("id").N
+}
+
+func majorVersion(version string) int {
+	digits, _, _ := strings.Cut(version, ".")
+	major, _ := strconv.Atoi(digits)
+	return major
+}
+
+// IsFromReplica reports whether r is a replica's reply to HELLO or INFO.
+func (r *Reply) IsFromReplica() bool { return role(r) == "replica" }
 
 // role returns the role in a reply to HELLO or INFO, or "".
 func role(r *Reply) string {
@@ -72,21 +85,21 @@ func role(r *Reply) string {
 	return role
 }
 
-// checkUnchanged returns an error if a reply to HELLO or INFO shows another role or another server.
-func (s *Server) checkUnchanged(r *Reply) error {
+// CheckUnchanged returns an error if a reply to HELLO or INFO shows another role or another server.
+func (s *Server) CheckUnchanged(r *Reply) error {
 	if now := role(r); now != "" && now != s.Role {
 		return fmt.Errorf("the server is now a %s", now)
 	}
 	if now := r.infoField("run_id"); now != "" && now != s.RunID {
-		return errServerChanged
+		return ErrServerChanged
 	}
 	return nil
 }
 
-// scriptCall returns the first two arguments of the command for a script.
-func (s *Server) scriptCall(r *Request) (name, script string) {
-	if digest := s.digests[r.Script]; digest != "" && !r.SendSource {
-		return "EVALSHA", digest
+// ScriptCall returns the first two arguments of the command for a script.
+func (s *Server) ScriptCall(r *Request) (name, script string) {
+	if s.HasScripts && !r.SendSource && r.Script.digest != "" {
+		return "EVALSHA", r.Script.digest
 	}
 	return "EVAL", r.Script.Source
 }

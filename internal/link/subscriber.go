@@ -17,15 +17,16 @@ const (
 	subscriberPing     = 5 * time.Second  // a connection that has not replied to a ping by the next one is dead
 )
 
-// A subscriber receives Pub/Sub messages on a connection of its own, which it opens for the
+// A Subscriber receives Pub/Sub messages on a connection of its own, which it opens for the
 // first channel. Messages that are published while it is disconnected are lost.
 //
 // A transport's first connection closes with its last channel, because a manager may exist for one
 // request. Those that it needs after that are kept for subscriberIdleTime.
-type subscriber struct {
+type Subscriber struct {
+	Sharded bool // use SSUBSCRIBE; it must be set before the first call
+
 	ctx     context.Context // the subscriber stops when it is done
 	client  func(context.Context) (redis.UniversalClient, error)
-	sharded bool          // use SSUBSCRIBE
 	wasIdle *atomic.Bool  // a connection of the transport has closed with its last channel
 	wake    chan struct{} // capacity 1; signals changes
 	tasks   sync.WaitGroup
@@ -36,10 +37,12 @@ type subscriber struct {
 	changes  map[string]Notify // not yet sent to the server; a nil value unsubscribes
 }
 
-func newSubscriber(
+// NewSubscriber returns a Subscriber that calls client for each connection. The subscribers of a
+// transport share wasIdle.
+func NewSubscriber(
 	ctx context.Context, wasIdle *atomic.Bool, client func(context.Context) (redis.UniversalClient, error),
-) *subscriber {
-	return &subscriber{
+) *Subscriber {
+	return &Subscriber{
 		ctx:      ctx,
 		client:   client,
 		wasIdle:  wasIdle,
@@ -49,46 +52,49 @@ func newSubscriber(
 	}
 }
 
-func (s *subscriber) subscribe(channels map[string]Notify) {
+// Subscribe adds channels.
+func (s *Subscriber) Subscribe(channels map[string]Notify) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.Copy(s.channels, channels)
 	maps.Copy(s.changes, channels)
-	trySend(s.wake)
+	TrySend(s.wake)
 	if !s.running && s.ctx.Err() == nil {
 		s.running = true
 		s.tasks.Go(s.run)
 	}
 }
 
-func (s *subscriber) unsubscribe(channels []string) {
+// Unsubscribe removes channels.
+func (s *Subscriber) Unsubscribe(channels []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, channel := range channels {
 		delete(s.channels, channel)
 		s.changes[channel] = nil
 	}
-	trySend(s.wake)
+	TrySend(s.wake)
 }
 
 // resubscribe repeats the subscription to a channel that is still wanted.
-func (s *subscriber) resubscribe(channel string) {
+func (s *Subscriber) resubscribe(channel string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if notify := s.channels[channel]; notify != nil {
 		s.changes[channel] = notify
-		trySend(s.wake)
+		TrySend(s.wake)
 	}
 }
 
-func (s *subscriber) isRunning() bool {
+// IsRunning reports whether the subscriber has a connection or needs one.
+func (s *Subscriber) IsRunning() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.running
 }
 
-// wait waits for the subscriber's goroutines. Its context must be done.
-func (s *subscriber) wait() {
+// Wait waits for the subscriber's goroutines. Its context must be done.
+func (s *Subscriber) Wait() {
 	s.mu.Lock()
 	clear(s.channels)
 	s.mu.Unlock()
@@ -96,18 +102,18 @@ func (s *subscriber) wait() {
 }
 
 // run keeps a connection for as long as there are channels.
-func (s *subscriber) run() {
+func (s *Subscriber) run() {
 	for s.restart() {
 		if idle := s.serve(); idle {
 			s.wasIdle.Store(true)
 		} else {
-			sleep(s.ctx, probeDelay(), nil)
+			Sleep(s.ctx, probeDelay(), nil)
 		}
 	}
 }
 
 // restart marks all channels as changed, and reports whether a connection is needed.
-func (s *subscriber) restart() bool {
+func (s *Subscriber) restart() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes = maps.Clone(s.channels)
@@ -117,7 +123,7 @@ func (s *subscriber) restart() bool {
 
 // serve uses one connection until it fails or is idle. Errors are dropped: the transport reports
 // a server's health, and users of notifications also poll.
-func (s *subscriber) serve() (idle bool) {
+func (s *Subscriber) serve() (idle bool) {
 	keepIdle := s.wasIdle.Load()
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -134,7 +140,7 @@ func (s *subscriber) serve() (idle bool) {
 	var silent atomic.Bool
 	receiver.Go(func() {
 		defer cancel()
-		s.receive(ctx, pubsub, &silent)
+		s.receive(ctx, pubsub, noTimeout(client), &silent)
 	})
 	ticker := time.NewTicker(subscriberPing)
 	defer ticker.Stop()
@@ -158,14 +164,14 @@ func (s *subscriber) serve() (idle bool) {
 }
 
 // sendChanges updates the server's subscriptions and returns their number.
-func (s *subscriber) sendChanges(ctx context.Context, pubsub *redis.PubSub) (channels int, err error) {
+func (s *Subscriber) sendChanges(ctx context.Context, pubsub *redis.PubSub) (channels int, err error) {
 	s.mu.Lock()
 	changes := s.changes
 	s.changes = make(map[string]Notify)
 	channels = len(s.channels)
 	s.mu.Unlock()
 	subscribe, unsubscribe := pubsub.Subscribe, pubsub.Unsubscribe
-	if s.sharded {
+	if s.Sharded {
 		subscribe, unsubscribe = pubsub.SSubscribe, pubsub.SUnsubscribe
 	}
 	for group, names := range s.group(changes) {
@@ -189,11 +195,11 @@ type changeGroup struct {
 
 // group combines the channels that differ only in a final number. Others get their own command,
 // because an ACL may allow one and deny another, and sharded channels may be in different slots.
-func (s *subscriber) group(changes map[string]Notify) map[changeGroup][]string {
+func (s *Subscriber) group(changes map[string]Notify) map[changeGroup][]string {
 	groups := make(map[changeGroup][]string)
 	for channel, notify := range changes {
 		group := changeGroup{subscribe: notify != nil, stem: channel}
-		if !s.sharded {
+		if !s.Sharded {
 			group.stem = strings.TrimRight(channel, "0123456789")
 		}
 		groups[group] = append(groups[group], channel)
@@ -202,9 +208,9 @@ func (s *subscriber) group(changes map[string]Notify) map[changeGroup][]string {
 }
 
 // receive dispatches messages until the connection fails.
-func (s *subscriber) receive(ctx context.Context, pubsub *redis.PubSub, silent *atomic.Bool) {
+func (s *Subscriber) receive(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration, silent *atomic.Bool) {
 	for {
-		message, err := receiveWithin(ctx, pubsub, 0)
+		message, err := ReceiveWithin(ctx, pubsub, timeout)
 		silent.Store(false)
 		switch message := message.(type) {
 		case *redis.Message:
@@ -225,8 +231,23 @@ func (s *subscriber) receive(ctx context.Context, pubsub *redis.PubSub, silent *
 	}
 }
 
-// receiveWithin returns the next message. A timeout of 0 means none.
-func receiveWithin(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration) (message any, err error) {
+// noTimeout returns the timeout that lets a read on a connection of client wait forever.
+func noTimeout(client redis.UniversalClient) time.Duration {
+	if SetsNoDeadlines(client) {
+		return -1
+	}
+	return 0
+}
+
+// SetsNoDeadlines reports whether a timeout of client is -2, as for connections that do not support
+// deadlines. go-redis stores that as -1.
+func SetsNoDeadlines(client redis.UniversalClient) bool {
+	single, ok := client.(interface{ Options() *redis.Options })
+	return ok && min(single.Options().ReadTimeout, single.Options().WriteTimeout) < 0
+}
+
+// ReceiveWithin returns the next message.
+func ReceiveWithin(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration) (message any, err error) {
 	defer func() {
 		if recover() != nil { // go-redis panics on an array that does not start with a string
 			err = ErrProtocol
@@ -235,7 +256,7 @@ func receiveWithin(ctx context.Context, pubsub *redis.PubSub, timeout time.Durat
 	return pubsub.ReceiveTimeout(ctx, timeout)
 }
 
-func (s *subscriber) notify(channel, message string, published bool) {
+func (s *Subscriber) notify(channel, message string, published bool) {
 	s.mu.Lock()
 	notify := s.channels[channel]
 	s.mu.Unlock()

@@ -2,82 +2,82 @@ package link
 
 import (
 	"context"
-	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 )
 
 const (
-	// maxCommands bounds the commands without a result, and thus the memory that a stalled server costs.
-	maxCommands = 8192
-
-	// minRedialDelay limits how often callers can make a transport dial a server that is down.
-	minRedialDelay = 100 * time.Millisecond
+	// MaxCommands bounds the commands without a result, and thus the memory that a stalled server costs.
+	MaxCommands = 8192
 
 	// maxShortSessions limits how often in a row a transport reconnects at once to a server that accepts
 	// the connection and then refuses a command.
 	maxShortSessions = 3
-
-	tick          = 250 * time.Millisecond
-	checkInterval = 5 * time.Second // between two checks of the server's role
 )
 
-// A supervisor is the part that all transports share. It starts with the first command, runs one
-// session with the server after another, and holds the commands that arrive in between.
-type supervisor struct {
-	cfg     Config
+// A Session connects to a server and serves until that fails. It has worked if the server has replied
+// to a command.
+type Session func() (worked bool, err error)
+
+// A Supervisor keeps a transport connected. It starts with the first command, runs one session after
+// another, and holds the commands that arrive in between.
+type Supervisor struct {
 	handler Handler
+	session Session
 
-	// session connects and serves until that fails. It has worked if the server has replied to a command.
-	session func() (worked bool, err error)
-
-	ctx    context.Context // canceled by Close
+	ctx    context.Context
 	cancel context.CancelCauseFunc
 	tasks  sync.WaitGroup
-	redial chan struct{} // capacity 1; ends the delay before the next session
 
 	mu      *Mutex   // guards the fields below
 	args    []string // scratch space for Command.Request
 	started bool
 	waiting []Command // for the next session
-	downErr error     // why the last session never worked; commands fail at once while it is set
-	downAt  time.Time // when that session began
+	outage  *Outage
 }
 
-func newSupervisor(cfg Config, handler Handler, mu *Mutex, session func() (bool, error)) *supervisor {
-	s := &supervisor{
-		cfg: cfg, handler: handler, mu: mu, session: session,
-		redial: make(chan struct{}, 1), args: make([]string, 0, 256),
-	}
+// NewSupervisor returns the Supervisor of a transport that mu guards.
+func NewSupervisor(handler Handler, mu *Mutex, session Session) *Supervisor {
+	s := &Supervisor{handler: handler, mu: mu, session: session, outage: NewOutage(), args: make([]string, 0, 256)}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	return s
 }
 
-// holdLocked keeps c for the next session, or returns why it cannot be sent.
-func (s *supervisor) holdLocked(c Command) error {
-	switch {
-	case time.Since(s.downAt) >= minRedialDelay && c.Request(s.args).Redial:
-		trySend(s.redial)
-	case s.downErr != nil:
-		return s.downErr
-	case len(s.waiting) >= maxCommands:
-		return errQueueFull
+// Context returns a context that Stop cancels.
+func (s *Supervisor) Context() context.Context { return s.ctx }
+
+// Go runs f in a goroutine that Wait waits for.
+func (s *Supervisor) Go(f func()) { s.tasks.Go(f) }
+
+// RequestLocked returns the request of c, whose arguments are valid until the next call.
+func (s *Supervisor) RequestLocked(c Command) Request { return c.Request(s.args) }
+
+// ErrLocked returns why the server is down, or nil.
+func (s *Supervisor) ErrLocked() error { return s.outage.ErrLocked() }
+
+// HoldLocked keeps c for the next session, or returns why it cannot be sent.
+func (s *Supervisor) HoldLocked(c Command) error {
+	r := s.RequestLocked(c)
+	if err := s.outage.AdmitLocked(&r, len(s.waiting)); err != nil {
+		return err
 	}
 	s.waiting = append(s.waiting, c)
 	s.startLocked()
 	return nil
 }
 
-func (s *supervisor) startLocked() {
+// TakeBackLocked keeps the commands that a session has not sent for the next one.
+func (s *Supervisor) TakeBackLocked(commands []Command) { s.waiting = append(s.waiting, commands...) }
+
+func (s *Supervisor) startLocked() {
 	if !s.started {
 		s.started = true
 		s.tasks.Go(s.run)
 	}
 }
 
-func (s *supervisor) run() {
+func (s *Supervisor) run() {
 	shortSessions := 0 // in a row
 	for s.ctx.Err() == nil {
 		start := time.Now()
@@ -87,92 +87,74 @@ func (s *supervisor) run() {
 			shortSessions = 0
 		}
 		switch {
-		case errors.Is(err, errHandedOver), s.ctx.Err() != nil:
+		case s.ctx.Err() != nil:
 			return
 		case worked && shortSessions > maxShortSessions:
-			sleep(s.ctx, minRedialDelay-time.Since(start), nil)
+			Sleep(s.ctx, minRedialDelay-time.Since(start), nil)
 		case worked: // reconnect at once
 		default:
-			s.failWaiting(err, start)
+			s.fail(err, start)
 			s.handler.Down(err)
-			sleep(s.ctx, probeDelay()-time.Since(start), s.redial)
+			s.outage.AwaitProbe(s.ctx, start)
 		}
 	}
 }
 
-// resumeLocked passes the waiting commands to a transport that is ready for them.
-func (s *supervisor) resumeLocked(t Transport) {
+// fail records that the session which began at start never worked.
+func (s *Supervisor) fail(cause error, start time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.outage.FailLocked(cause, start)
+	s.passWaitingLocked(s.HoldLocked)
+}
+
+// ResumeLocked passes the waiting commands to a transport that is ready for them.
+func (s *Supervisor) ResumeLocked(t Transport) {
 	s.DropObsoleteLocked()
+	s.outage.EndLocked()
+	s.passWaitingLocked(func(c Command) error { return t.SendLocked(c, Background) })
+}
+
+// HandOverLocked stops s, and passes its commands to another transport, which starts to connect.
+func (s *Supervisor) HandOverLocked(t Transport, its *Supervisor) {
+	its.startLocked()
+	s.ResumeLocked(t)
+	s.cancel(ErrClosed)
+}
+
+// passWaitingLocked calls take for each waiting command, and fails those that it refuses as not sent.
+func (s *Supervisor) passWaitingLocked(take func(Command) error) {
 	waiting := s.waiting
 	s.waiting = nil
-	s.downErr = nil
 	for _, command := range waiting {
-		if err := t.SendLocked(command, Background); err != nil {
+		if err := take(command); err != nil {
 			command.Done(&Result{Err: err})
 		}
 	}
 }
 
 // DropObsoleteLocked implements that method of [Transport] for the waiting commands.
-func (s *supervisor) DropObsoleteLocked() {
+func (s *Supervisor) DropObsoleteLocked() {
 	s.waiting = slices.DeleteFunc(s.waiting, func(c Command) bool {
-		obsolete := c.Request(s.args).Obsolete
+		obsolete := s.RequestLocked(c).Obsolete
 		if obsolete {
-			c.Done(&Result{Err: errStale})
+			c.Done(&Result{Err: ErrStale})
 		}
 		return obsolete
 	})
 }
 
-// failWaiting fails the waiting commands as not sent, and all others until there is a session.
-func (s *supervisor) failWaiting(cause error, at time.Time) {
+// Stop ends the current session. The transport must then refuse further commands.
+func (s *Supervisor) Stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.downErr = cause
-	s.downAt = at
-	select {
-	case <-s.redial: // its sender is among the waiting
-	default:
-	}
-	for _, command := range s.waiting {
-		command.Done(&Result{Err: cause})
-	}
-	s.waiting = nil
+	s.cancel(ErrClosed)
 }
 
-// stop ends the current session and refuses further commands.
-func (s *supervisor) stop() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.cancel(errClosed)
-}
-
-// join waits for the goroutines after stop.
-func (s *supervisor) join() {
+// Wait waits for the goroutines after Stop, and fails the waiting commands.
+func (s *Supervisor) Wait() {
 	s.tasks.Wait()
-	s.failWaiting(errClosed, time.Now())
-}
-
-// probeDelay returns the jittered time between two attempts to reach a server that is down.
-func probeDelay() time.Duration {
-	return 500*time.Millisecond + rand.N(300*time.Millisecond) //nolint:gosec // jitter needs no secrecy
-}
-
-func sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
-	ctx, cancel := context.WithTimeout(ctx, d)
-	defer cancel()
-	select {
-	case <-ctx.Done():
-	case <-wake:
-	}
-}
-
-// trySend sends on a channel unless that would block, and reports whether it did.
-func trySend(to chan<- struct{}) bool {
-	select {
-	case to <- struct{}{}:
-		return true
-	default:
-		return false
-	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.passWaitingLocked(func(Command) error { return ErrClosed })
 }

@@ -1,10 +1,9 @@
-// Package link provides transports, which deliver commands to a Redis server. It knows
-// nothing about locks.
+// Package link defines what a transport is: it delivers a command to a Redis server, and returns
+// exactly one result. It knows nothing about locks.
 //
-// There are two: direct (direct.go) owns one connection to one server, and pooled (pooled.go) works
-// through a go-redis client, which covers Redis Cluster. Both build on supervisor.go.
-//
-// To add a kind of node, implement [Transport] and select it in [New].
+// There are two transports. Package direct owns one connection to one server, and package goredis works
+// through a go-redis client, which covers Redis Cluster. This package has what they share: connecting,
+// identifying a server, recovery and Pub/Sub.
 package link
 
 import (
@@ -23,7 +22,7 @@ import (
 // result is unknown, the transport either makes sure that the command can no longer execute, or
 // says so in later results; see [Result.Settles].
 //
-// Methods that end in Locked require the [Mutex] that was passed to [New].
+// Methods that end in Locked require the transport's [Mutex].
 type Transport interface {
 	// SendLocked queues c without blocking. If it returns an error, c gets no result.
 	SendLocked(c Command, mode WriteMode) error
@@ -50,17 +49,6 @@ type Transport interface {
 // Notify is called for each message on a channel. It is also called, with published false, whenever
 // the subscription is established, because earlier messages were missed. It must not block.
 type Notify func(message string, published bool)
-
-// New returns the transport for cfg. It does no I/O.
-func New(cfg Config, handler Handler, mu *Mutex) Transport {
-	switch {
-	case cfg.Client != nil || len(cfg.ClusterSeeds) > 0:
-		return newPooled(cfg, handler, mu)
-	case cfg.Resolver == nil && cfg.Network == "tcp":
-		return newDetecting(cfg, handler, mu)
-	}
-	return newDirect(cfg, handler, mu)
-}
 
 // Status describes a transport's connection.
 type Status struct {
@@ -112,12 +100,18 @@ type Request struct {
 	SendSource bool // use EVAL, because the server does not know the script's digest
 	Replicate  bool // wait for [Config.Replicas]
 	Identify   bool // the reply counts only if it is certain to come from the accepted server
-	Redial     bool // if the server is down, try a new connection now; the command is exempt from queue limits
 	Obsolete   bool // nobody needs the command to execute any more
+
+	// DialAfter, if set, makes the command wait for a server that is down, until an attempt to connect that
+	// began after this time has failed. Such a command is also exempt from queue limits.
+	DialAfter time.Time
 
 	// TooLate, if set, is called before the command is written. If it returns true, the command does not execute.
 	TooLate func() bool
 }
+
+// Redials reports whether the request has a DialAfter.
+func (r *Request) Redials() bool { return !r.DialAfter.IsZero() }
 
 // Stale reports whether it is too late to send the request.
 func (r *Request) Stale() bool { return r.TooLate != nil && r.TooLate() }
@@ -142,20 +136,21 @@ type Result struct {
 
 	ReplicaErr error // why the replicas have not acknowledged the write
 
-	doubt doubt
+	Doubt Doubt
 }
 
-// A doubt says that earlier commands without a reply may execute after this one.
-type doubt struct {
-	since    time.Time // when the last of them was given up; zero if there are none
-	underway bool      // the connection of one is still open
+// A Doubt says that earlier commands without a reply may execute after this one.
+type Doubt struct {
+	Since    time.Time // when the last of them was given up; zero if there are none
+	Underway bool      // the connection of one is still open
 }
 
-func (d doubt) merge(other doubt) doubt {
-	if other.since.After(d.since) {
-		d.since = other.since
+// Merge returns the doubt about the commands of both.
+func (d Doubt) Merge(other Doubt) Doubt {
+	if other.Since.After(d.Since) {
+		d.Since = other.Since
 	}
-	d.underway = d.underway || other.underway
+	d.Underway = d.Underway || other.Underway
 	return d
 }
 
@@ -165,21 +160,24 @@ const drainTime = time.Second
 // Settles reports whether this reply supersedes all earlier commands: either they can no
 // longer execute, or what they wrote has expired. ttl is the longest TTL that they set.
 func (r *Result) Settles(ttl time.Duration) bool {
-	return r.Err == nil && (r.doubt.since.IsZero() || time.Since(r.doubt.since) > ttl+drainTime)
+	return r.Err == nil && (r.Doubt.Since.IsZero() || time.Since(r.Doubt.Since) > ttl+drainTime)
 }
 
 // IsLatest is weaker than Settles: it reports whether the connections of all earlier commands without
 // a reply are closed. Only a delay in the network could make one of them execute after this reply.
-func (r *Result) IsLatest() bool { return r.Err == nil && !r.doubt.underway }
+func (r *Result) IsLatest() bool { return r.Err == nil && !r.Doubt.Underway }
 
+// The reasons for which any transport can fail a command.
 var (
-	errClosed        = errors.New("the transport is closed")
-	errQueueFull     = errors.New("too many commands are waiting for a reply")
-	errServerChanged = errors.New("the client has connected to another server")
-	errStale         = errors.New("not connected in time")
+	ErrClosed        = errors.New("the transport is closed")
+	ErrQueueFull     = errors.New("too many commands are waiting for a reply")
+	ErrServerChanged = errors.New("the client has connected to another server")
+	ErrStale         = errors.New("not connected in time")
 )
 
-// query is a plain command that accepts any reply.
+// Query returns a plain command that accepts any reply.
+func Query(args []string, done func(*Result)) Command { return &query{args, done} }
+
 type query struct {
 	args []string
 	done func(*Result)

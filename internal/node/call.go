@@ -47,6 +47,7 @@ func (c *command) Request(buf []string) link.Request {
 	r.Key = c.Op.key
 	r.Identify = c.kind.repeatsYes() && !c.kind.advisory() && !c.node.cfg.Alone
 	r.SendSource = c.sendSource
+	r.DialAfter = c.Op.DialAfter
 	r.Obsolete = c.kind.creates() && c.node.tracker.claim(c.Op.entry).givenUp()
 	return r
 }

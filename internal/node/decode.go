@@ -29,7 +29,7 @@ func decode(kind opKind, r *link.Reply) *Result {
 		return decodeSet(r, r.IsNil())
 	case opSetByScript:
 		return decodeSet(r, r.IsInteger(1))
-	case opPing, opReconnect:
+	case opPing:
 		return yesOrNo(r.IsInteger(1), false)
 	case opAcquire, opTakeOver:
 		return decodeAcquire(r)

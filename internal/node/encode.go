@@ -88,7 +88,7 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 	case opSurvey:
 		return link.Request{Script: surveyScript, Args: op.advice.appendKeys(buf)}
 	default:
-		return link.Request{Script: pingScript, Args: n.pingArgs(buf, op), Redial: kind == opReconnect}
+		return link.Request{Script: pingScript, Args: n.pingArgs(buf, op)}
 	}
 }
 

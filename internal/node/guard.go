@@ -25,11 +25,12 @@ func (e *quarantineError) Error() string {
 }
 
 // check returns an error while the server is quarantined.
-func (q *quarantine) check(n *Node, server *link.Server, exec link.Exec) error {
-	reply, err := server.Eval(exec, admitScript, "1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix)
+func (q *quarantine) check(n *Node, exec link.Exec) error {
+	replies, err := exec([]string{"EVAL", admitScript.Source, "1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix})
 	if err != nil {
 		return link.Sanitize(err)
 	}
+	reply := replies[0]
 	if len(reply.Items) != 3 {
 		return &link.Fault{Problem: fmt.Sprintf("does not support restart_guard: %v", reply.Error())}
 	}

@@ -31,7 +31,7 @@ type Config struct {
 	KeyPrefix    string
 	RestartGuard time.Duration // whole milliseconds; 0 disables the guard
 
-	ReplicaTimeout, ReplyTimeout time.Duration // see link.Config
+	ReplicaTimeout, ReplyTimeout, LookupWait time.Duration // see link.Config
 
 	Registry *Registry // shared by all nodes of the quorum
 	Alone    bool      // the quorum has no other node
@@ -74,18 +74,18 @@ func New(cfg Config) *Node {
 	_, singleServer := bareClient.(*redis.Client)
 	n.mayReadReplicas = s.Client != nil && !singleServer
 	n.watches = watches{layout: n.layout, all: make(map[topic]link.Notify)}
-	n.transport = link.New(link.Config{
+	n.transport = newTransport(link.Config{
 		Network: network, Address: address, Resolver: cfg.Resolver, ClusterSeeds: s.Cluster,
 		DB: s.DB, ClientName: s.ClientName,
 		Dialer: s.Dialer, TLS: s.TLSFor, Credentials: n.credentials,
 		Client:         s.Client,
 		BareClient:     bareClient,
-		KeyPrefix:      cfg.KeyPrefix,
 		Scripts:        allScripts,
 		Replicas:       s.Replicas,
 		ReplicaTimeout: cfg.ReplicaTimeout,
 		ConnectTimeout: s.ConnectTimeout,
 		ReplyTimeout:   cfg.ReplyTimeout,
+		LookupWait:     cfg.LookupWait,
 		Watchful:       cfg.Watchful,
 	}, &health{node: n, warned: make(map[string]bool)}, &n.mu)
 	return n

@@ -14,6 +14,9 @@ type Op struct {
 	// Round numbers the rounds that confirm a held lock, from 1. A repair has that of the round before it.
 	Round uint32
 
+	// DialAfter, if set, makes a node that is down dial at once, unless it has failed to since that time.
+	DialAfter time.Time
+
 	// These apply to Release and Delete.
 	Quiet        bool        // do not notify waiters
 	OfferFollows bool        // tell the waiters that the queue of permits will name the next holder
@@ -49,7 +52,6 @@ const (
 	opRead
 	opExists
 	opPing
-	opReconnect
 
 	// These are advisory: they serve waiters, and no lock depends on their replies.
 	opQueue
@@ -149,6 +151,11 @@ func Exists(key string) Op { return keyOp(opExists, key, "") }
 // Ping votes Yes if the node can vote and runs scripts.
 func Ping() Op { return Op{kind: opPing} }
 
+// reconnectInterval is how long the failure of a dial satisfies Reconnect, so that calls fail fast.
+const reconnectInterval = 100 * time.Millisecond
+
 // Reconnect is like Ping, but first tries a new connection if the node is down. It takes the same
 // route as the operation that has failed.
-func Reconnect(failed *Op) Op { return Op{kind: opReconnect, key: failed.key, Background: true} }
+func Reconnect(failed *Op) Op {
+	return Op{kind: opPing, key: failed.key, Background: true, DialAfter: time.Now().Add(-reconnectInterval)}
+}

@@ -1,0 +1,46 @@
+package link
+
+import (
+	"context"
+	"time"
+)
+
+// The intervals of a transport's periodic work.
+const (
+	Tick          = 250 * time.Millisecond
+	CheckInterval = 5 * time.Second // between two checks of the server's role
+)
+
+// Silence is how long a reply has been due. It counts ticks rather than time, so that a pause of this
+// process is not blamed on the server.
+type Silence struct{ ticks int }
+
+// Tick counts one [Tick], and reports whether the silence has certainly lasted for timeout.
+func (s *Silence) Tick(timeout time.Duration) (overdue bool) {
+	overdue = time.Duration(s.ticks)*Tick >= timeout
+	s.ticks++
+	return overdue
+}
+
+// Reset records that no reply is due, or that one has arrived.
+func (s *Silence) Reset() { s.ticks = 0 }
+
+// Sleep returns after d, when ctx is done, or when wake is ready. wake may be nil.
+func Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	select {
+	case <-ctx.Done():
+	case <-wake:
+	}
+}
+
+// TrySend sends on a channel unless that would block, and reports whether it did.
+func TrySend(to chan<- struct{}) bool {
+	select {
+	case to <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}

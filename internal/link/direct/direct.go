@@ -1,0 +1,164 @@
+// Package direct is the transport that owns its connection: one to each server, pipelined, and shared
+// by all callers.
+package direct
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+// maxBytes bounds the commands that are not written yet.
+const maxBytes = 16 << 20
+
+// A Transport implements [link.Transport].
+type Transport struct {
+	cfg        link.Config
+	handler    link.Handler
+	supervisor *link.Supervisor
+	ctx        context.Context // canceled by Close
+	subscriber *link.Subscriber
+	anyServer  bool                     // the address may be load-balanced, as that of Sentinels may
+	onCluster  func()                   // see OnCluster
+	socket     atomic.Pointer[net.Conn] // of the latest connection, below TLS
+
+	// Only the supervisor's goroutine uses these.
+	barrier      barrier
+	balancer     link.BalancerCheck
+	hasConnected bool
+
+	mu        *link.Mutex // guards the fields below
+	conn      *conn       // nil while not connected
+	lingering int         // earlier connections that are still half open
+}
+
+// New returns a transport that connects on first use.
+func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
+	d := &Transport{cfg: cfg, handler: handler, mu: mu}
+	d.supervisor = link.NewSupervisor(handler, mu, d.runSession)
+	d.ctx = d.supervisor.Context()
+	d.subscriber = link.NewSubscriber(d.ctx, new(atomic.Bool), d.subscriberClient)
+	return d
+}
+
+// OnCluster sets a function that hands the transport over if its server is a member of a cluster.
+// It must be called before the first command.
+func (d *Transport) OnCluster(handOver func()) { d.onCluster = handOver }
+
+// Supervisor returns what keeps the transport connected.
+func (d *Transport) Supervisor() *link.Supervisor { return d.supervisor }
+
+// SendLocked implements [link.Transport].
+func (d *Transport) SendLocked(c link.Command, mode link.WriteMode) error {
+	switch {
+	case d.ctx.Err() != nil:
+		return link.ErrClosed
+	case d.conn == nil:
+		return d.supervisor.HoldLocked(c)
+	}
+	return d.conn.sendLocked(c, mode)
+}
+
+// query sends a plain command and passes its result to done, with the mutex held.
+func (d *Transport) query(done func(*link.Result), args ...string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.SendLocked(link.Query(args, done), link.Background); err != nil {
+		done(&link.Result{Err: err})
+	}
+}
+
+// StatusLocked implements [link.Transport].
+func (d *Transport) StatusLocked() link.Status {
+	if d.conn == nil {
+		return link.Status{}
+	}
+	return link.Status{Connected: true, WillWrite: len(d.conn.buffered) > 0}
+}
+
+// DropObsoleteLocked implements [link.Transport].
+func (d *Transport) DropObsoleteLocked() { d.supervisor.DropObsoleteLocked() }
+
+// Subscribe implements [link.Transport].
+func (d *Transport) Subscribe(channels map[string]link.Notify) { d.subscriber.Subscribe(channels) }
+
+// Unsubscribe implements [link.Transport].
+func (d *Transport) Unsubscribe(channels []string) { d.subscriber.Unsubscribe(channels) }
+
+// Close implements [link.Transport].
+func (d *Transport) Close() {
+	d.supervisor.Stop()
+	d.subscriber.Wait()
+	d.supervisor.Wait()
+	if d.cfg.Resolver != nil {
+		d.cfg.Resolver.Close()
+	}
+}
+
+// runSession is a [link.Session].
+func (d *Transport) runSession() (worked bool, err error) {
+	c, err := d.connect()
+	if err != nil {
+		return false, err
+	}
+	err = d.serve(c)
+	return c.replied, err
+}
+
+// serve uses c until it ends, and returns the cause.
+func (d *Transport) serve(c *conn) error {
+	d.attach(c)
+	var watchers sync.WaitGroup
+	watchers.Go(func() {
+		d.handler.Up()
+		c.monitor()
+	})
+	if d.cfg.Resolver != nil {
+		watchers.Go(func() { c.end(d.cfg.Resolver.Watch(c.ctx, c.server.Address)) })
+	} else if d.ownsName() {
+		watchers.Go(func() { d.watchName(c) })
+	}
+	d.supervisor.Go(c.writeLoop)
+	c.end(c.readLoop())
+
+	err := link.Sanitize(context.Cause(c.ctx))
+	d.detach(c, err)
+	watchers.Wait()
+	d.supervisor.Go(c.drainAndClose)
+	d.handler.Disconnected(&c.server)
+	return err
+}
+
+// attach makes c the current connection and sends the waiting commands on it.
+func (d *Transport) attach(c *conn) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.conn = c
+	d.supervisor.ResumeLocked(d)
+}
+
+// detach gives up c. The outcome of the commands in flight on it is unknown.
+func (d *Transport) detach(c *conn, cause error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.conn = nil
+	d.lingering++
+	if len(c.inFlight) > 0 {
+		d.barrier.add(c.server)
+	}
+	c.replicas.finish(cause)
+	for _, sent := range c.inFlight {
+		if sent.command != nil {
+			sent.command.Done(&link.Result{Err: cause, Unknown: true})
+		}
+	}
+	c.inFlight = nil
+}
+
+// doubtLocked returns what is known about the commands that got no reply.
+func (d *Transport) doubtLocked() link.Doubt {
+	return link.Doubt{Since: d.barrier.failed, Underway: d.lingering > 0 && !d.barrier.failed.IsZero()}
+}

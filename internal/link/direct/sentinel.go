@@ -1,0 +1,74 @@
+package direct
+
+import (
+	"errors"
+	"net"
+	"strconv"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+// A Sentinel is a connection to one Redis Sentinel.
+type Sentinel struct{ transport *Transport }
+
+// Master is a Sentinel's view of a master.
+type Master struct {
+	Address string
+	Epoch   uint64 // the configuration epoch; 0 if there was no failover or an ACL hides it
+}
+
+// NewSentinel returns a Sentinel that connects on first use.
+func NewSentinel(cfg link.Config) *Sentinel {
+	transport := New(cfg, nopHandler{}, new(link.Mutex))
+	transport.anyServer = true
+	return &Sentinel{transport}
+}
+
+// Lookup requests the named master and passes the result to done, which must not block.
+func (s *Sentinel) Lookup(name string, done func(Master, error)) {
+	var epoch uint64
+	s.transport.query(func(r *link.Result) {
+		epoch, _ = strconv.ParseUint(string(r.Reply.Field("config-epoch").Text), 10, 64)
+	}, "SENTINEL", "MASTER", name)
+	s.transport.query(func(r *link.Result) {
+		address, err := masterAddress(r)
+		done(Master{address, epoch}, err)
+	}, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
+}
+
+func masterAddress(r *link.Result) (string, error) {
+	pair := r.Reply.Items
+	switch {
+	case r.Err != nil:
+		return "", r.Err
+	case r.Reply.Null:
+		return "", &link.Fault{Setting: "master", Problem: "does not know it"}
+	case r.Reply.HasCode("unknown command"):
+		return "", &link.Fault{Problem: "is not a Sentinel"}
+	case r.Reply.Kind == link.KindError:
+		return "", &link.Fault{Setting: "username", Problem: "denied the request: " + r.Reply.Error().Error()}
+	case len(pair) != 2:
+		return "", errors.New("did not reply with an address")
+	}
+	return net.JoinHostPort(string(pair[0].Text), string(pair[1].Text)), nil
+}
+
+// NotifyFailover sends on a buffered channel whenever a master may have changed, until stop is called.
+func (s *Sentinel) NotifyFailover(c chan<- struct{}) (stop func()) {
+	const channel = "+switch-master"
+	s.transport.Subscribe(map[string]link.Notify{channel: func(string, bool) { link.TrySend(c) }})
+	return func() { s.transport.Unsubscribe([]string{channel}) }
+}
+
+// Close closes the connection.
+func (s *Sentinel) Close() { s.transport.Close() }
+
+// nopHandler accepts any server and ignores all events.
+type nopHandler struct{}
+
+func (nopHandler) Accept(*link.Server, link.Exec) error { return nil }
+func (nopHandler) Disconnected(*link.Server)            {}
+func (nopHandler) Up()                                  {}
+func (nopHandler) Down(error)                           {}
+func (nopHandler) Tick()                                {}
+func (nopHandler) BeforeWriteLocked()                   {}

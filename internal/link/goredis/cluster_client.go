@@ -1,0 +1,205 @@
+package goredis
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+// The transport for a cluster's address owns its go-redis client. To recover, it does what a new
+// transport would do: it creates another client, and switches to it if that serves the key.
+
+// newClusterRoute returns a client that discovers the cluster from seeds.
+func (t *Transport) newClusterRoute(seeds ...string) *route {
+	cfg := &t.cfg
+	options := &redis.ClusterOptions{
+		Addrs:                      seeds,
+		Dialer:                     t.dialMember,
+		CredentialsProviderContext: cfg.Login,
+		OnConnect:                  cfg.SetClientName,
+		Protocol:                   2,
+		DialTimeout:                cfg.ConnectTimeout,
+		DialerRetries:              1,
+		ReadTimeout:                cfg.ReplyTimeout,
+		MinRetryBackoff:            time.Millisecond, // also precedes each redirect
+		ContextTimeoutEnabled:      true,
+		DisableIdentity:            true,
+		MaintNotificationsConfig:   &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	}
+	if cfg.TLS(link.HostOf(cfg.ClusterSeeds[0])) != nil {
+		// This selects the members' TLS ports. The Dialer performs the handshake.
+		options.TLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	}
+	client := redis.NewClusterClient(options)
+	r := newRoute(client, client)
+	client.OnNewNode(func(member *redis.Client) { r.members.Store(member.Options().Addr, nil) })
+	return r
+}
+
+// dialMember connects to a member of a cluster. Members usually announce IP addresses, while their
+// certificates are for the name in the configuration.
+func (t *Transport) dialMember(ctx context.Context, _, address string) (net.Conn, error) {
+	name := link.HostOf(address)
+	if seed := link.HostOf(t.cfg.ClusterSeeds[0]); isIP(name) && !isIP(seed) {
+		name = seed
+	}
+	return t.cfg.Dial(ctx, address, name)
+}
+
+func isIP(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// connectCluster discovers the cluster with a new client, and switches to that.
+func (t *Transport) connectCluster(ctx context.Context) (link.Server, error) {
+	r, err := t.discover(ctx)
+	if err != nil {
+		return link.Server{}, err
+	}
+	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout) // for the connection to a master
+	defer cancel()
+	server, err := t.describeAny(ctx, r)
+	if err != nil {
+		_ = r.client.Close()
+		return link.Server{}, err
+	}
+	t.switchTo(r)
+	return server, nil
+}
+
+// replaceClient switches to a new client if that does better for key than the current one.
+func (t *Transport) replaceClient(ctx context.Context, session *session, key string, why symptom) {
+	r, err := t.discover(ctx)
+	if isNoCluster(err) {
+		session.end(link.ErrServerChanged)
+	}
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout) // for the connection to a master
+	defer cancel()
+	sameMaster := r.addressFor(ctx, key) == t.route.Load().addressFor(ctx, key)
+	if why == unreachable && sameMaster || t.refuses(ctx, r, key) {
+		_ = r.client.Close()
+		return
+	}
+	server, err := t.describeAny(ctx, r)
+	if err == nil && sharesMembers(&server, &session.server) {
+		t.switchTo(r)
+		return
+	}
+	_ = r.client.Close()
+	if err == nil {
+		session.end(link.ErrServerChanged)
+	}
+}
+
+func isNoCluster(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "cluster support disabled")
+}
+
+// switchTo sends all further pipelines through r, and closes the old client when those in flight
+// have had their time.
+func (t *Transport) switchTo(r *route) {
+	old := t.route.Swap(r)
+	t.calls.Go(func() {
+		link.Sleep(t.ctx, t.cfg.ConnectTimeout+t.cfg.ReplyTimeout, nil)
+		_ = old.client.Close()
+	})
+	if t.ctx.Err() != nil { // Close has missed it
+		_ = r.client.Close()
+	}
+}
+
+// While no seed has replied, discovery tries another every hedgeDelay, and at least minHedges in all.
+const (
+	hedgeDelay = 200 * time.Millisecond
+	minHedges  = 4
+)
+
+// discover returns a new client that has loaded the slot map. go-redis tries its seeds one at a time,
+// so that a silent one would use up the time for connecting. Each seed therefore gets its own client.
+func (t *Transport) discover(ctx context.Context) (*route, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := make(chan *route)
+	failed := make(chan error)
+	seeds := t.seeds()
+	var firstErr error
+	for started, running := 0, 0; ; {
+		if started < len(seeds) || running > 0 && started < minHedges {
+			seed := seeds[started%len(seeds)]
+			t.calls.Go(func() { t.trySeed(ctx, seed, found, failed) })
+			started++
+			running++
+		}
+		if running == 0 {
+			return nil, firstErr
+		}
+		select {
+		case r := <-found:
+			return r, nil
+		case err := <-failed:
+			firstErr = cmp.Or(firstErr, err)
+			running--
+		case <-time.After(hedgeDelay):
+		case <-ctx.Done():
+			return nil, cmp.Or(firstErr, ctx.Err())
+		}
+	}
+}
+
+// seeds returns the configured seeds, and then the other known members, each in random order.
+func (t *Transport) seeds() []string {
+	var members []string
+	for member := range t.route.Load().members.Range {
+		if address, _ := member.(string); !slices.Contains(t.cfg.ClusterSeeds, address) {
+			members = append(members, address)
+		}
+	}
+	return append(shuffled(t.cfg.ClusterSeeds), shuffled(members)...)
+}
+
+func shuffled(addresses []string) []string {
+	s := slices.Clone(addresses)
+	rand.Shuffle(len(s), func(i, j int) { s[i], s[j] = s[j], s[i] }) //nolint:gosec // the order needs no secrecy
+	return s
+}
+
+// trySeed loads the slot map from one seed, and reports the outcome unless ctx is done.
+func (t *Transport) trySeed(ctx context.Context, seed string, found chan<- *route, failed chan<- error) {
+	r := t.newClusterRoute(seed)
+	stop := context.AfterFunc(ctx, func() { _ = r.client.Close() }) // interrupts a read
+	err := r.loadSlots(ctx)
+	if err == nil {
+		_, err = r.sampleMasters(ctx) // a member that has left the cluster knows none
+	}
+	if !stop() {
+		return
+	}
+	if err != nil {
+		_ = r.client.Close()
+		select {
+		case failed <- err:
+		case <-ctx.Done():
+		}
+		return
+	}
+	select {
+	case found <- r:
+	case <-ctx.Done():
+		_ = r.client.Close()
+	}
+}

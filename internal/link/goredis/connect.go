@@ -1,0 +1,171 @@
+package goredis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+// connect identifies the server behind the client, and has the handler accept it.
+func (t *Transport) connect() (link.Server, error) {
+	if err := t.restore(); err != nil {
+		return link.Server{}, t.explain(err)
+	}
+	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout)
+	defer cancel()
+	server, err := t.handshake(ctx)
+	if err != nil {
+		t.handshakeFailed(err)
+		return link.Server{}, t.explain(err)
+	}
+	t.probes = t.newProbes()
+	return server, t.handler.Accept(&server, func(commands ...[]string) ([]link.Reply, error) {
+		return runProbe(ctx, t.probes, func() ([]link.Reply, error) {
+			return execOn(ctx, t.route.Load().client, commands...)
+		})
+	})
+}
+
+func (t *Transport) explain(err error) error {
+	if link.IsDisconnect(err) && !t.ownsClient { // go-redis always sends HELLO, so the causes look alike
+		return fmt.Errorf("%w; twemproxy, which is not supported, does this too", t.cfg.Explain(err))
+	}
+	return t.cfg.Explain(err)
+}
+
+// restore prepares the user's client for a handshake.
+func (t *Transport) restore() error {
+	t.mu.Lock()
+	suspect := t.suspect
+	t.mu.Unlock()
+	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout)
+	defer cancel()
+	t.checkMaster(ctx)
+	if !suspect {
+		return nil
+	}
+	if err := t.restorePool(ctx, t.probes, ""); err != nil {
+		return err
+	}
+	t.probes = t.newProbes()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.suspect = false
+	return nil
+}
+
+// handshakeFailed prepares the next attempt.
+func (t *Transport) handshakeFailed(err error) {
+	r := t.route.Load()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case t.ownsClient, t.ctx.Err() != nil:
+	case r.cluster != nil:
+		r.cluster.ReloadState(t.ctx)
+	default:
+		t.suspect = link.IsTimeout(err) || link.IsDisconnect(err) || link.IsDialError(err)
+	}
+}
+
+// handshake identifies the server. If the pool's connections lead to the wrong one, it tries new ones.
+func (t *Transport) handshake(ctx context.Context) (link.Server, error) {
+	if t.ownsClient {
+		return t.connectCluster(ctx)
+	}
+	server, err := t.identify(ctx)
+	demoted := err == nil && server.Role == "replica" || link.HasCode(link.Sanitize(err), "MASTERDOWN")
+	if !demoted && !errors.Is(err, link.ErrOtherServer) {
+		return server, err
+	}
+	t.dropIdle(ctx)
+	return t.identify(ctx)
+}
+
+// dropIdle discards the idle connections, because they lead to a server that the address may have
+// left. It discards all only once, since the application reconnects while the address stays.
+func (t *Transport) dropIdle(ctx context.Context) {
+	limit := math.MaxInt
+	if t.droppedIdle {
+		limit = maxPipelines
+	}
+	_ = t.probes.run(ctx, func() error {
+		r := t.route.Load()
+		if r.cluster != nil {
+			r.reloadSlots(ctx)
+		}
+		conns, err := t.poolFor(ctx, "0")
+		if err == nil {
+			conns.dropIdle(ctx, limit)
+		}
+		return err
+	})
+	t.droppedIdle = t.droppedIdle || ctx.Err() == nil // a large pool may take several attempts
+}
+
+// verifiedMasters holds the last [link.BalancerCheck.Verified] of each client, because some programs
+// create a manager for each request.
+var verifiedMasters perClient[redis.Client, *atomic.Value]
+
+// identify describes the server behind the user's client, and checks that it is only one.
+func (t *Transport) identify(ctx context.Context) (link.Server, error) {
+	r := t.route.Load()
+	describe := func() (link.Server, error) { return t.describeAny(ctx, r) }
+	if r.cluster != nil {
+		return runProbe(ctx, t.probes, describe)
+	}
+	if r.single != nil {
+		verified := verifiedMasters.get(r.single, func() *atomic.Value { return new(atomic.Value) })
+		if runID, _ := verified.Load().(string); runID != "" {
+			t.balancer.Verified = runID
+		}
+		defer func() { verified.Store(t.balancer.Verified) }()
+	}
+	// A round-robin balancer sends the next connection elsewhere. An older one needs two for a difference.
+	conns, _ := t.poolFor(ctx, "")
+	witnesses := 1
+	if conns.idle() > 0 || r.single == nil {
+		witnesses = 2
+	}
+	start := time.Now()
+	server, err := runProbe(ctx, t.probes, describe)
+	if err != nil {
+		return link.Server{}, err
+	}
+	return server, t.balancer.Run(ctx, &server, time.Since(start), func(ctx context.Context) link.Witnesses {
+		masters := make(link.Witnesses, witnesses)
+		for range witnesses {
+			t.calls.Go(func() { masters <- link.MasterID(execAside(ctx, conns.client, link.WitnessCommands)) })
+		}
+		return masters
+	})
+}
+
+// describe identifies the server behind via, and loads the scripts.
+func (t *Transport) describe(ctx context.Context, via redis.UniversalClient) (link.Server, error) {
+	exec := func(commands ...[]string) ([]link.Reply, error) { return execOn(ctx, via, commands...) }
+	replies, err := exec(slices.Concat([][]string{{"PING"}}, t.cfg.DescribeCommands())...)
+	if err != nil {
+		return link.Server{}, err
+	}
+	if err := replies[0].Error(); err != nil {
+		return link.Server{}, err
+	}
+	server := link.Describe(replies[1:])
+	if server.Role == "" || server.Mode == "" { // HELLO is the last resort, because it can change the connection
+		hello := t.route.Load().helloCommand(via)
+		if replies, err = exec(hello); err != nil {
+			return link.Server{}, err
+		}
+		server.AddHello(hello, &replies[0])
+	}
+	return server, t.cfg.Scripts.Load(&server, exec)
+}

@@ -1,0 +1,195 @@
+package goredis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+var (
+	errSkipped         = errors.New("a hook of the client skipped the command")
+	errRetryUnanswered = errors.New("no reply after a redirect or a failed dial")
+)
+
+// A pipeline is a group of commands that one worker sends in one round trip.
+type pipeline struct {
+	session  *session
+	commands []pipelinedCommand
+	checks   [][]string // follow the commands, to verify that the server is still the accepted one
+	identify bool       // a command has set Request.Identify
+	waits    bool       // a command needs the replicas
+	doubt    link.Doubt // about earlier pipelines, when this one started
+	ctx      context.Context
+	cancel   context.CancelFunc
+
+	// The transport's mutex guards these.
+	silence     link.Silence
+	abandonedAt time.Time
+
+	// The worker sets these.
+	first           atomic.Pointer[onceCmd]
+	waitsForRoom    atomic.Bool // the pool was full since the last tick
+	mayStillExecute bool        // a command has no reply, and its connection may live on
+}
+
+type pipelinedCommand struct {
+	queuedCommand
+	args      []any
+	replicate bool
+	tooLate   func() bool
+	result    link.Result // set by the worker
+}
+
+// pipelines holds those that have been recycled, which saves a sixth of the garbage of a busy client.
+var pipelines = sync.Pool{New: func() any { return new(pipeline) }}
+
+// recycle makes the memory of a pipeline that has delivered its results available to another.
+func (pl *pipeline) recycle() {
+	clear(pl.commands)
+	*pl = pipeline{commands: pl.commands[:0]}
+	pipelines.Put(pl)
+}
+
+func (pl *pipeline) add(c queuedCommand, r *link.Request, cfg *link.Config) {
+	args := make([]any, 0, 2+len(r.Args))
+	if r.Script != nil {
+		name, script := pl.session.server.ScriptCall(r)
+		args = append(args, name, script)
+	}
+	replicate := r.Replicate && cfg.Replicas > 0
+	args = appendAny(args, r.Args)
+	pl.commands = append(pl.commands, pipelinedCommand{
+		queuedCommand: c, args: args, replicate: replicate, tooLate: r.TooLate,
+	})
+	pl.waits = pl.waits || replicate
+	pl.identify = pl.identify || r.Identify
+}
+
+// sealLocked prepares a pipeline for sending. The pool reconnects without notice, so some pipelines
+// also check the server. In a cluster, only the slot's master accepts a command anyway.
+func (pl *pipeline) sealLocked(parent context.Context) {
+	pl.ctx, pl.cancel = context.WithCancel(parent)
+	s := pl.session
+	if s.server.IsCluster() {
+		return
+	}
+	if pl.identify && s.server.RunID != "" {
+		pl.checks = append(pl.checks, link.InfoServerCommand)
+	}
+	if time.Since(s.checkedAt) >= link.CheckInterval && s.server.Role != "" {
+		s.checkedAt = time.Now()
+		pl.checks = append(pl.checks, s.server.RoleCommand)
+	}
+}
+
+// execute sends a pipeline and stores the results in it.
+func (t *Transport) execute(pl *pipeline) {
+	t.checkMaster(pl.ctx)
+	r := t.route.Load()
+	if t.cfg.Replicas > 0 && pl.session.server.IsCluster() { // also without WAIT, so that the same hooks run
+		t.executeOnMaster(pl, r)
+		return
+	}
+	t.roundTrip(pl, r.withFiniteTimeout(abandonedFor*pl.session.timeout), pl.commands, nil)
+}
+
+// abandonedFor is how many pipeline timeouts a client without its own may stay blocked on a connection.
+const abandonedFor = 5
+
+// isWaitingForRoom reports whether pl has had to wait for a connection since the last call.
+func (pl *pipeline) isWaitingForRoom(r *route) bool {
+	if pl.waitsForRoom.Swap(false) {
+		return true
+	}
+	first := pl.first.Load()
+	return first != nil && !first.written.Load() && r.isPoolFull()
+}
+
+// roundTrip sends some commands of pl through a client, each after the optional command before.
+func (t *Transport) roundTrip(pl *pipeline, via redis.Cmdable, commands []pipelinedCommand, before []string) {
+	whenPoolHasRoom(pl.ctx, func() bool {
+		busy := t.tryRoundTrip(pl, via, commands, before)
+		pl.waitsForRoom.Store(busy)
+		return busy
+	})
+}
+
+// tryRoundTrip reports whether the client was too busy to send any of the commands.
+func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pipelinedCommand, before []string) bool {
+	pipe := via.Pipeline()
+	queue := func(args []any, tooLate func() bool) *onceCmd {
+		cmd := &onceCmd{Cmd: redis.NewCmd(pl.ctx, args...), tooLate: tooLate}
+		_ = pipe.Process(pl.ctx, cmd)
+		return cmd
+	}
+	sent := make([]*onceCmd, len(commands))
+	for i := range commands {
+		if before != nil {
+			queue(appendAny(nil, before), nil)
+		}
+		sent[i] = queue(commands[i].args, commands[i].tooLate)
+	}
+	var wait *redis.Cmd
+	if pl.waits {
+		wait = queue(appendAny(nil, t.cfg.WaitCommand()), nil).Cmd
+	}
+	var checks []*redis.Cmd
+	for _, args := range pl.checks {
+		checks = append(checks, queue(appendAny(nil, args), nil).Cmd)
+	}
+	pl.first.Store(sent[0])
+	_, execErr := pipe.Exec(pl.ctx)
+	if execErr != nil && !slices.ContainsFunc(sent, func(c *onceCmd) bool { return !t.turnedAway(c) }) {
+		for i := range commands {
+			commands[i].result = link.Result{Err: link.Sanitize(execErr)}
+		}
+		return true
+	}
+
+	var replicaErr, checkErr error
+	if wait != nil {
+		reply, err := replyOf(wait, execErr)
+		replicaErr = cmp.Or(link.Sanitize(err), t.cfg.WaitError(&reply))
+	}
+	for _, check := range checks {
+		reply, err := replyOf(check, execErr)
+		checkErr = cmp.Or(checkErr, link.Sanitize(err), pl.session.server.CheckUnchanged(&reply))
+	}
+	for i, cmd := range sent {
+		c := &commands[i]
+		switch reply, err := replyOf(cmd.Cmd, execErr); {
+		case pl.session.server.IsCluster() && cmd.hasStaleErr():
+			c.result = link.Result{Err: errRetryUnanswered, Unknown: true}
+			pl.mayStillExecute = true
+		case err != nil:
+			c.result = link.Result{Err: link.Sanitize(err), Unknown: !neverSent(err)}
+			pl.mayStillExecute = pl.mayStillExecute || c.result.Unknown && !link.IsDisconnect(err)
+		case checkErr != nil:
+			c.result = link.Result{Err: checkErr, Unknown: true}
+		case c.replicate:
+			c.result = link.Result{Reply: reply, ReplicaErr: replicaErr}
+		default:
+			c.result = link.Result{Reply: reply}
+		}
+	}
+	return false
+}
+
+// turnedAway reports whether the client did not send a command because its pool is full or its Limiter
+// has refused. The error of a Limiter can be anything.
+func (t *Transport) turnedAway(c *onceCmd) bool {
+	err := c.Err()
+	if errors.Is(err, redis.ErrPoolExhausted) || errors.Is(err, redis.ErrPoolTimeout) {
+		return true
+	}
+	unexplained := ignoreReply(err) != nil && !neverSent(err) && !link.IsDisconnect(err) && !link.IsTimeout(err)
+	return unexplained && !c.written.Load() && t.route.Load().hasLimiter()
+}

@@ -1,0 +1,50 @@
+package goredis
+
+import (
+	"context"
+	"sync"
+)
+
+// maxBlockedProbes limits the connections that a silent server takes from a client without timeouts.
+const maxBlockedProbes = 2
+
+// probes runs the calls that find out whether a server works. By default, a go-redis client ignores
+// deadlines, so each call has its own goroutine. Once the server works, the calls that are still blocked
+// have dead connections, and a new probes takes over.
+type probes struct {
+	calls   *sync.WaitGroup
+	running chan struct{} // its capacity limits the calls that have not returned
+}
+
+func (t *Transport) newProbes() probes {
+	return probes{&t.calls, make(chan struct{}, maxBlockedProbes)}
+}
+
+// runProbe calls f, but returns when ctx is done.
+func runProbe[T any](ctx context.Context, p probes, f func() (T, error)) (zero T, _ error) {
+	select {
+	case p.running <- struct{}{}:
+	case <-ctx.Done():
+		return zero, ctx.Err()
+	}
+	var value T
+	done := make(chan error, 1)
+	p.calls.Go(func() {
+		var err error
+		value, err = f()
+		<-p.running
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return value, err
+	case <-ctx.Done():
+		return zero, ctx.Err()
+	}
+}
+
+// run is runProbe for a call without a value.
+func (p probes) run(ctx context.Context, f func() error) error {
+	_, err := runProbe(ctx, p, func() (struct{}, error) { return struct{}{}, f() })
+	return err
+}

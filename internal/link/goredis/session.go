@@ -1,0 +1,132 @@
+package goredis
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+// A session lasts from a handshake until something suggests that the server has changed.
+type session struct {
+	server  link.Server
+	timeout time.Duration // of a pipeline
+	ctx     context.Context
+	end     context.CancelCauseFunc
+
+	// The transport's mutex guards these.
+	worked    bool
+	recovered bool // a shard has, and the handler does not know yet
+	beating   bool // a heartbeat has no result yet
+	checkedAt time.Time
+}
+
+// runSession is a [link.Session].
+func (t *Transport) runSession() (worked bool, err error) {
+	start := time.Now()
+	server, err := t.connect()
+	if fault, ok := errors.AsType[*link.Fault](err); ok && fault.Setting == "cluster" && t.onStandalone != nil {
+		t.onStandalone()
+		return false, link.ErrClosed
+	}
+	if err != nil {
+		return false, err
+	}
+	defer t.handler.Disconnected(&server)
+	s := &session{server: server, timeout: t.pipelineTimeout(time.Since(start)), checkedAt: time.Now()}
+	s.ctx, s.end = context.WithCancelCause(t.ctx)
+	t.mu.Lock()
+	t.current = s
+	t.supervisor.ResumeLocked(t)
+	t.mu.Unlock()
+	t.handler.Up()
+
+	t.serve(s)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.endSessionLocked(s, link.ErrServerChanged)
+	t.droppedIdle = t.droppedIdle && !s.worked
+	return s.worked, context.Cause(s.ctx)
+}
+
+// serve does the periodic work of a session until it ends.
+func (t *Transport) serve(s *session) {
+	ticker := time.NewTicker(link.Tick)
+	defer ticker.Stop()
+	for ticks := 1; ; ticks++ {
+		t.route.Load().findGaps(s.ctx)
+		t.subscriptions.follow(s)
+		select {
+		case <-ticker.C:
+			t.handler.Tick()
+			t.masterCheck.repeatFailed(t)
+			if recovered := t.tickShards(s); recovered {
+				t.handler.Up()
+			}
+			if ticks%int(heartbeatInterval/link.Tick) == 0 {
+				t.heartbeat(s)
+			}
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}
+
+// tickShards reports whether a shard has recovered since the last call.
+func (t *Transport) tickShards(s *session) (recovered bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, shard := range t.shards {
+		if t.current == s {
+			shard.tickLocked()
+		}
+	}
+	recovered = s.recovered
+	s.recovered = false
+	return recovered
+}
+
+// endSessionLocked gives up the pipelines in flight, and keeps the queued commands for the next session.
+func (t *Transport) endSessionLocked(s *session, cause error) {
+	if t.current != s {
+		return
+	}
+	t.current = nil
+	s.end(cause)
+	for _, shard := range t.shards {
+		t.supervisor.TakeBackLocked(shard.drainLocked())
+		shard.abandonLocked(slices.Clone(shard.inFlight), context.Cause(s.ctx))
+	}
+}
+
+// connectRoundTrips is how many round trips a pipeline may take if go-redis has to connect first.
+const connectRoundTrips = 8
+
+// pipelineTimeout returns how long a pipeline may take, given the duration of the handshake.
+func (t *Transport) pipelineTimeout(handshake time.Duration) time.Duration {
+	return max(t.cfg.ReplyTimeout, min(connectRoundTrips*handshake, t.cfg.ConnectTimeout))
+}
+
+const heartbeatInterval = time.Second
+
+// heartbeat ends the session if the server has restarted, provided that the owner needs to know.
+func (t *Transport) heartbeat(s *session) {
+	identifiable := s.server.RunID != "" && !s.server.IsCluster()
+	if !identifiable || t.cfg.Watchful == nil || !t.cfg.Watchful() {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.current != s || s.beating {
+		return
+	}
+	identify := link.Query(link.InfoServerCommand, func(r *link.Result) {
+		s.beating = false
+		if err := s.server.CheckUnchanged(&r.Reply); err != nil {
+			s.end(err)
+		}
+	})
+	s.beating = t.SendLocked(identify, link.Background) == nil
+}

@@ -1,0 +1,318 @@
+package goredis
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+const (
+	// maxPipelines limits the connections that a shard takes from the pool, whether their pipelines are
+	// in flight or stalled. With only one, a caller would wait for someone else's round trip before its own.
+	maxPipelines = 4
+
+	maxPipelineLength = 1024
+
+	// maxIdleTicks is how long an unused shard is kept. Its address may have left the cluster.
+	maxIdleTicks = int(time.Minute / link.Tick)
+)
+
+// A shard queues the commands for one master, and runs the workers that send them. The transport's
+// mutex guards it.
+type shard struct {
+	transport *Transport
+	address   string // in a cluster; empty for the keys whose master is unknown or has failed
+	budget    int    // of connections; it leaves the application more than half of a small pool
+	queue     []queuedCommand
+	inFlight  []*pipeline
+	stalled   []*pipeline // abandoned, and still blocked in the client
+
+	workers int
+	idle    int           // workers that wait on wake
+	waking  bool          // a worker is on its way to the queue
+	wake    chan struct{} // capacity 1; closed to end the workers
+	busy    bool          // the last pipeline had several commands, so more are about to follow
+
+	idleTicks int // since the last command
+
+	// These are for the master of a cluster; see recover.go.
+	down      bool   // it is being probed, and gets no commands
+	failedKey string // of the last pipeline that failed
+	outage    *link.Outage
+	rerouting rerouting
+}
+
+type queuedCommand struct {
+	command link.Command
+	key     string
+}
+
+func newShard(t *Transport, address string) *shard {
+	return &shard{
+		transport: t,
+		address:   address,
+		budget:    min(max((t.route.Load().capacity()-1)/2, 1), maxPipelines),
+		wake:      make(chan struct{}, 1),
+		outage:    link.NewOutage(),
+	}
+}
+
+// enqueueLocked queues a command, or returns why it cannot be sent.
+func (s *shard) enqueueLocked(c link.Command, r *link.Request) error {
+	if err := s.outage.AdmitLocked(r, len(s.queue)); err != nil {
+		return err
+	}
+	s.addLocked(queuedCommand{c, r.Key})
+	return nil
+}
+
+func (s *shard) addLocked(c queuedCommand) {
+	key := s.transport.keys[c.key]
+	key.shard = s
+	key.commands++
+	s.transport.keys[c.key] = key
+	s.queue = append(s.queue, c)
+	s.idleTicks = 0
+	s.wakeLocked()
+}
+
+// maySendLocked reports whether another pipeline may start. One may even if the stalled ones have used
+// up the budget: the shard has been restored since, so their connections are dead.
+func (s *shard) maySendLocked() bool {
+	withinBudget := len(s.inFlight) < max(s.budget-len(s.stalled), 1)
+	return len(s.queue) > 0 && !s.down && withinBudget
+}
+
+// wakeLocked makes sure that a worker looks at the queue, if one is available.
+func (s *shard) wakeLocked() {
+	switch {
+	case s.waking || !s.maySendLocked():
+	case s.idle > 0:
+		s.idle--
+		s.waking = true
+		s.wake <- struct{}{}
+	case s.workers < s.budget:
+		s.workers++
+		s.waking = true
+		s.transport.calls.Go(s.work)
+	}
+}
+
+// work sends one pipeline each time that it is woken.
+func (s *shard) work() {
+	t := s.transport
+	for {
+		pl := s.next()
+		if pl != nil {
+			t.execute(pl)
+		}
+		if !s.finish(pl) {
+			return
+		}
+		select {
+		case _, open := <-s.wake:
+			if !open {
+				return
+			}
+		case <-t.ctx.Done():
+			return
+		}
+	}
+}
+
+// finish ends a worker's turn, and reports whether the worker is still needed. pl may be nil, and
+// must not be used afterwards.
+func (s *shard) finish(pl *pipeline) (needed bool) {
+	t := s.transport
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if pl == nil {
+		return true
+	}
+	defer s.wakeLocked()
+	if pl.mayStillExecute {
+		t.barrierFailed = time.Now()
+	}
+	isThis := func(other *pipeline) bool { return other == pl }
+	if !pl.abandonedAt.IsZero() {
+		t.abandoned = slices.DeleteFunc(t.abandoned, isThis)
+		s.stalled = slices.DeleteFunc(s.stalled, isThis)
+		return false
+	}
+	s.idle++
+	s.inFlight = slices.DeleteFunc(s.inFlight, isThis)
+	s.deliverLocked(pl)
+	pl.recycle()
+	return true
+}
+
+// next moves the queued commands into a new pipeline, except those whose key is in another one.
+// If there are none, it returns nil and the worker is idle.
+func (s *shard) next() *pipeline {
+	t := s.transport
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s.busy {
+		t.mu.Unlock()
+		runtime.Gosched() // lets concurrent callers add their commands
+		runtime.Gosched() // and those that other shards have just woken, which gains a cluster a tenth
+		t.mu.Lock()
+	}
+	s.waking = false
+	if !s.maySendLocked() {
+		s.idle++
+		return nil
+	}
+	pl := pipelines.Get().(*pipeline)
+	pl.session = t.current
+	s.queue = slices.DeleteFunc(s.queue, func(c queuedCommand) bool { return s.takeLocked(pl, c) })
+	if len(pl.commands) == 0 {
+		s.idle++
+		return nil
+	}
+	pl.doubt = t.doubtLocked()
+	pl.sealLocked(t.ctx)
+	s.inFlight = append(s.inFlight, pl)
+	if len(pl.commands) == maxPipelineLength {
+		s.wakeLocked()
+	}
+	return pl
+}
+
+// takeLocked adds c to pl if its turn has come, and reports whether c leaves the queue.
+func (s *shard) takeLocked(pl *pipeline, c queuedCommand) bool {
+	t := s.transport
+	key := t.keys[c.key]
+	inOtherPipeline := key.pipeline != nil && key.pipeline != pl
+	if inOtherPipeline || len(pl.commands) == maxPipelineLength {
+		return false
+	}
+	r := t.supervisor.RequestLocked(c.command)
+	if r.Stale() {
+		s.dropLocked(c)
+		return true
+	}
+	key.pipeline = pl
+	t.keys[c.key] = key
+	pl.add(c, &r, &t.cfg)
+	return true
+}
+
+// dropLocked fails a command that has left the queue without being sent.
+func (s *shard) dropLocked(c queuedCommand) {
+	s.transport.forgetLocked(c.key, nil)
+	c.command.Done(&link.Result{Err: link.ErrStale})
+}
+
+func (s *shard) dropObsoleteLocked() {
+	s.queue = slices.DeleteFunc(s.queue, func(c queuedCommand) bool {
+		obsolete := s.transport.supervisor.RequestLocked(c.command).Obsolete
+		if obsolete {
+			s.dropLocked(c)
+		}
+		return obsolete
+	})
+}
+
+// deliverLocked delivers the results of a pipeline.
+func (s *shard) deliverLocked(pl *pipeline) {
+	pl.cancel()
+	s.busy = len(pl.commands) > 1
+	t := s.transport
+	doubt := pl.doubt.Merge(t.doubtLocked())
+	var failure, refusal error
+	var failedKey, refusedKey string
+	for i := range pl.commands {
+		c := &pl.commands[i]
+		t.forgetLocked(c.key, pl)
+		c.result.Doubt = doubt
+		if errors.Is(failure, link.ErrProtocol) {
+			c.result = link.Result{Err: link.ErrProtocol, Unknown: true}
+		}
+		if c.result.Err != nil {
+			c.result.Err = s.blame(c.result.Err)
+		}
+		switch plausible := c.command.Done(&c.result); {
+		case !plausible:
+			failure, failedKey = link.ErrProtocol, c.key
+		case c.result.Err != nil:
+			failure, failedKey = c.result.Err, c.key
+		case c.result.Reply.NeedsReconnect():
+			refusal, refusedKey = c.result.Reply.Error(), c.key
+		}
+	}
+	switch {
+	case failure != nil:
+		s.failedLocked(failedKey, failure)
+	case refusal != nil:
+		s.refusedLocked(refusedKey, refusal)
+	default:
+		pl.session.worked = true
+	}
+}
+
+// drainLocked empties the queue and returns its commands.
+func (s *shard) drainLocked() (commands []link.Command) {
+	for _, c := range s.queue {
+		s.transport.forgetLocked(c.key, nil)
+		commands = append(commands, c.command)
+	}
+	s.queue = nil
+	return commands
+}
+
+// tickLocked does a shard's periodic work.
+func (s *shard) tickLocked() {
+	s.idleTicks++
+	s.expireLocked()
+	unused := s.idle == s.workers && len(s.queue)+len(s.stalled) == 0
+	switch {
+	case s.transport.current == nil:
+	case s.down:
+		s.rerouteLocked(s.failedKey, unreachable)
+		s.requeueLocked()
+	case unused && s.idleTicks > maxIdleTicks:
+		close(s.wake)
+		delete(s.transport.shards, s.address)
+	}
+}
+
+// expireLocked gives up the overdue pipelines, since the client's own timeouts are long or infinite.
+func (s *shard) expireLocked() {
+	t := s.transport
+	timeout := t.current.timeout
+	var overdue []*pipeline
+	for _, pl := range s.inFlight {
+		if pl.isWaitingForRoom(t.route.Load()) {
+			pl.silence.Reset()
+		} else if pl.silence.Tick(timeout) {
+			overdue = append(overdue, pl)
+		}
+	}
+	if len(overdue) > 0 {
+		cause := s.blame(fmt.Errorf("no reply for %v", timeout))
+		s.abandonLocked(overdue, cause)
+		s.failedLocked(overdue[0].commands[0].key, cause)
+	}
+}
+
+// abandonLocked stops waiting for some pipelines. The outcome of their commands is unknown.
+func (s *shard) abandonLocked(abandoned []*pipeline, cause error) {
+	t := s.transport
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(pl *pipeline) bool { return slices.Contains(abandoned, pl) })
+	s.workers -= len(abandoned)
+	s.stalled = append(s.stalled, abandoned...)
+	t.abandoned = append(t.abandoned, abandoned...)
+	for _, pl := range abandoned {
+		pl.cancel()
+		pl.abandonedAt = time.Now()
+		for i := range pl.commands {
+			t.forgetLocked(pl.commands[i].key, pl)
+			pl.commands[i].command.Done(&link.Result{Err: cause, Unknown: true})
+		}
+	}
+}
