@@ -24,6 +24,7 @@ type acquisition struct {
 	// These describe the next attempt.
 	key        string // of the resource, or of one of its permits
 	readHolder bool   // it also reads the holder's TTL
+	patient    bool   // it waits for a slow node that would decide it
 	turn       *wait.Turn
 
 	lock    *Lock  // the result of the wait
@@ -70,6 +71,7 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 	defer unreserve()
 	var rivals rivalTracker
 	for attempts := 1; ; attempts++ {
+		a.patient = rivals.repeats == maxSameRivals-1
 		lock, err := a.attemptAndRecover(ctx)
 		if err == nil || a.last == nil {
 			return lock, err
@@ -184,6 +186,9 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 			autoRenew:  o.autoRenew,
 		},
 	}
+	if o.reusableToken {
+		l.chosen = &chosenToken{m: m, lock: l}
+	}
 	l.lease.until = m.validUntil(l, start, o.ttl)
 	l.entry.NoteTTL(o.ttl)
 	return l
@@ -232,6 +237,7 @@ func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Tim
 		until = tally.complete
 	}
 	timeout := a.m.cfg.timeouts(a.opts.ttl).atMost(l.Until().Sub(start))
+	timeout.hasty = !a.patient // its keys would hold up the contenders, which need only retry
 	t := a.last.wait(ctx, timeout, until)
 	if !t.won() && !t.complete() && isSplitVote(a.last.votes()) {
 		// The votes that are about to arrive show whether there is a holder or a split vote.
@@ -282,22 +288,14 @@ func removeExpiry(l *Lock) {
 // rollBack releases the keys of a failed attempt.
 func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 	l.entry.End()
-	if l.entry.Reusable() && holderMayNeedOurKeys(a.last.votes()) {
-		a.m.abandon(l)
-		return
-	}
-	defer a.m.collectLeftovers(l)
-	if needsTwoSteps(l) && !a.interrupted(ctx) {
-		a.m.retireAttempt(ctx, l)
-		return
-	}
-	op := a.m.releaseOp(l)
-	if needsTwoSteps(l) { // there is no time for them, and nothing else will remove the keys
-		op.TooLate = after(a.m.cfg.timeouts(l.lease.ttl).majority)
-	}
+	op := node.Release(l.entry)
 	// Waking the waiters would only split the next vote. But an interrupted attempt may have
 	// won, and made their attempts fail.
 	op.Quiet = !a.interrupted(ctx)
+	if l.chosen != nil {
+		l.chosen.rollBack(ctx, op, a.last.votes())
+		return
+	}
 	a.m.quorum.send(op)
 }
 

@@ -14,7 +14,7 @@ func (m *Manager) begin() error {
 	if m.ctx.Err() != nil || !m.calls.enter() {
 		return ErrClosed
 	}
-	m.reaper.watch(m)
+	m.finalizer.watch(m)
 	return nil
 }
 

@@ -49,7 +49,7 @@ func (m *Manager) Close(ctx context.Context) error {
 	ctx, cancel := closeContext(ctx)
 	defer cancel()
 	m.cancel()
-	m.reaper.stop()
+	m.finalizer.stop()
 	m.releaseAll(ctx, locks)
 	callsReturned := returnsInTime(ctx, m.calls.drain)
 	unconfirmed := m.drainNodes(ctx)
@@ -80,19 +80,23 @@ func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // releaseAll releases the valid locks, in chunks that fit into the nodes' queues.
 func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
-	var permanent []*Lock
-	defer func() { m.releasePermanent(ctx, permanent) }()
+	var permanent []*chosenToken
+	defer func() { releasePermanent(ctx, permanent) }()
 	sent := 0
 	for _, l := range locks {
 		if !l.Valid() || !m.end(l, ErrReleased) {
 			continue
 		}
 		m.queueHook(m.hooks.Released, l, nil)
-		if needsTwoSteps(l) {
-			permanent = append(permanent, l)
+		op := node.Release(l.entry)
+		if l.chosen != nil && l.entry.NoExpiry {
+			permanent = append(permanent, l.chosen)
 			continue
 		}
-		r := m.sendRelease(l, m.releaseOp(l))
+		if l.chosen != nil {
+			op = l.chosen.timely(op)
+		}
+		r := m.sendRelease(l, op)
 		sent++
 		if sent%closeChunk == 0 {
 			select {
@@ -103,26 +107,6 @@ func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
 		}
 	}
 }
-
-// releasePermanent releases the ended locks that need two steps. Once ctx is done, one step has to do.
-func (m *Manager) releasePermanent(ctx context.Context, locks []*Lock) {
-	ctx = context.WithValue(ctx, closeKey{}, true)
-	var releases errgroup.Group
-	releases.SetLimit(closeChunk)
-	for _, l := range locks {
-		releases.Go(func() error {
-			if ctx.Err() == nil {
-				return m.release(ctx, l)
-			}
-			m.sendRelease(l, m.releaseOp(l))
-			return nil
-		})
-	}
-	_ = releases.Wait() // drainNodes reports what is left
-}
-
-// closeKey marks the context of Close, whose own waits the closing of the manager does not interrupt.
-type closeKey struct{}
 
 // drainNodes waits for the pending releases, and returns the names of the nodes that may still have keys.
 func (m *Manager) drainNodes(ctx context.Context) []string {

@@ -109,10 +109,11 @@ func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 	for backoff := minRoundTrip; ; backoff = min(2*backoff, maxRepairBackoff) {
 		r := m.quorum.run(ctx, m.quorum.holderCalls, c.nodeOp(), timeout, tally.decided)
 		err := m.conclude(ctx, c, r)
-		outOfTime := time.Now().After(deadline)
+		outOfTime := backoff > minRoundTrip && time.Now().After(deadline) // the first repair always gets its round
 		if err == nil || !allowsRepair(c.lock, r.count()) || !c.lock.Valid() || outOfTime {
 			return err
 		}
+		timeout.hasty = r.hasTimedOut() // those nodes have had their time
 		// A contender's failing attempt may occupy a node for a moment.
 		if !m.quorum.sleep(ctx, 1+jitter(backoff), nil) {
 			return err

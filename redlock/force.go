@@ -108,7 +108,7 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 
 // scan returns the possible lock keys with the given prefix on any node.
 func (m *Manager) scan(ctx context.Context, prefix string, failures *failureSet) []string {
-	reached := m.quorum.collect(ctx, node.Ping(), timeouts{scanPingTimeout, scanPingTimeout})
+	reached := m.quorum.runOnAll(ctx, node.Ping(), fixedTimeout(scanPingTimeout))
 	if ctx.Err() != nil {
 		return nil
 	}

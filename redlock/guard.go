@@ -29,7 +29,7 @@ func (m *Manager) Admit(ctx context.Context) error {
 	ping := node.Reconnect(new(node.Ping()))
 	admitted := m.admitReachable(ctx)
 	for start := time.Now(); time.Since(start) < admitTimeout; {
-		voting := m.quorum.collect(ctx, ping, m.cfg.timeouts(m.cfg.TTL)).tally().yes
+		voting := m.quorum.runOnAll(ctx, ping, m.cfg.timeouts(m.cfg.TTL)).tally().yes
 		if voting >= admitted || !m.quorum.sleep(ctx, admitPoll, nil) {
 			break
 		}
@@ -52,5 +52,5 @@ func (m *Manager) admitReachable(ctx context.Context) int {
 			return nil
 		})
 	}
-	return r.wait(ctx, timeouts{admitTimeout, admitTimeout}, tally.complete).yes
+	return r.wait(ctx, fixedTimeout(admitTimeout), tally.complete).yes
 }

@@ -26,7 +26,7 @@ func (m *Manager) Inspect(ctx context.Context, resource string) (state State, er
 
 // read returns each node's view of key.
 func (m *Manager) read(ctx context.Context, key string) votes {
-	return m.quorum.collect(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
+	return m.quorum.runOnAll(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
 }
 
 func (m *Manager) newState(resource string, keys votes) State {

@@ -140,13 +140,13 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 // timeouts has no shorter wait for a slow minority, which would be reported as failed.
 func (l *lister) timeouts() timeouts {
 	limit := max(scanPingTimeout, l.m.cfg.NodeTimeout)
-	return timeouts{limit, limit}
+	return fixedTimeout(limit)
 }
 
 // find scans the nodes that are up, and merges their candidates.
 func (l *lister) find(ctx context.Context) node.Candidates {
 	q := l.m.quorum
-	reached := q.collect(ctx, node.Ping(), l.timeouts())
+	reached := q.runOnAll(ctx, node.Ping(), l.timeouts())
 	l.failures.addAll(reached)
 	byNode := make([]node.Candidates, len(q.nodes))
 	var scans errgroup.Group

@@ -36,10 +36,10 @@ type Manager struct {
 	held      *lockTable
 	waiters   *wait.Room
 	scheduler *scheduler
-	reaper    *reaper
+	sweeper   *sweeper
+	finalizer *finalizer
 
 	tokensInUse sync.Map // see acquisition.reserveToken
-	parked      sync.Map // see collector.park
 
 	ctx    context.Context // canceled when Close starts
 	cancel context.CancelFunc
@@ -89,7 +89,8 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	m.scheduler = newScheduler(func(l *Lock) { l.m.onDue(l) }) // its timer must not keep an idle manager alive
 	m.quorum = newQuorum(m.ctx, m.newNodes(), &m.tasks, cfg.reconnectTimeout())
 	m.waiters = m.newRoom()
-	m.reaper = &reaper{nodes: m.quorum.nodes, scheduler: m.scheduler}
+	m.sweeper = newSweeper(m)
+	m.finalizer = &finalizer{nodes: m.quorum.nodes, scheduler: m.scheduler}
 	for i := range cfg.Nodes {
 		if cfg.Nodes[i].ImplicitHost {
 			m.log.Warn("redlock: no host is configured, so localhost is used; locks may not exclude other machines",
@@ -182,7 +183,7 @@ func (m *Manager) Ping(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("redlock: ping: %w", err)
 	}
-	v := m.quorum.collect(ctx, node.Ping(), m.cfg.timeouts(m.cfg.TTL))
+	v := m.quorum.runOnAll(ctx, node.Ping(), m.cfg.timeouts(m.cfg.TTL))
 	if misconfigured, ok := errors.AsType[*ConfigError](m.quorum.failures(v).ErrorOrNil()); ok && m.ctx.Err() == nil {
 		return misconfigured
 	}

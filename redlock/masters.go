@@ -29,7 +29,7 @@ func (m *Manager) ForEachMaster(ctx context.Context, f func(node string, client 
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
 
-	m.quorum.collect(ctx, node.Ping(), timeouts{scanPingTimeout, scanPingTimeout}) // detects a cluster
+	m.quorum.runOnAll(ctx, node.Ping(), fixedTimeout(scanPingTimeout)) // detects a cluster
 	failures := newFailureSet(m.quorum)
 	var visits errgroup.Group
 	for i, n := range m.quorum.nodes {

@@ -18,9 +18,7 @@ type quorum struct {
 	nodes []*node.Node
 	ctx   context.Context // canceled when the manager closes, which interrupts all waits
 
-	// The pools are pointers, because the runtime keeps a used pool alive.
-	timers   *sync.Pool // of stopped *time.Timer
-	sleepers *sync.Pool
+	timers *sync.Pool // of stopped *time.Timer; a pointer, because the runtime keeps a used pool alive
 
 	reconnector reconnector
 
@@ -31,7 +29,6 @@ type quorum struct {
 func newQuorum(ctx context.Context, nodes []*node.Node, tasks *errgroup.Group, reconnectTimeout time.Duration) *quorum {
 	q := &quorum{nodes: nodes, ctx: ctx, newCalls: make(limiter, maxRounds), holderCalls: make(limiter, maxRounds)}
 	q.timers = new(sync.Pool)
-	q.sleepers = new(sync.Pool)
 	q.reconnector = reconnector{quorum: q, tasks: tasks, timeout: reconnectTimeout}
 	return q
 }
@@ -75,8 +72,8 @@ func (q *quorum) run(ctx context.Context, room limiter, op node.Op, t timeouts, 
 	}
 }
 
-// collect runs an operation and waits for all nodes.
-func (q *quorum) collect(ctx context.Context, op node.Op, t timeouts) votes {
+// runOnAll runs an operation and waits for all nodes.
+func (q *quorum) runOnAll(ctx context.Context, op node.Op, t timeouts) votes {
 	return q.run(ctx, q.newCalls, op, t, tally.complete).votes()
 }
 
@@ -118,6 +115,9 @@ func (t tally) inconclusive() bool {
 
 // majorityReplied reports whether a majority voted yes or no.
 func (t tally) majorityReplied() bool { return t.yes+t.no >= majority(t.total) }
+
+// divided reports whether a majority has replied without deciding, so that the other nodes do.
+func (t tally) divided() bool { return t.majorityReplied() && !t.won() && !t.rejected() }
 
 // The remaining methods are the conditions that a caller can wait for. Each implies the one before.
 

@@ -71,7 +71,7 @@ func (c *reconnector) reachMajority(ping node.Op) (reachable bool) {
 	deadline := time.Now().Add(c.timeout)
 	for range 2 {
 		r := q.send(ping)
-		if timedOut := q.await(q.ctx, time.Until(deadline), r.reached(tally.reachKnown)); timedOut {
+		if r.overdue(q.ctx, time.Until(deadline), tally.reachKnown) {
 			break
 		}
 		reachable = r.count().won()

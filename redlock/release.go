@@ -4,20 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
 )
 
-// releaseState is how far Unlock has got with a lock.
-type releaseState uint8
-
-const (
-	releaseNotSent releaseState = iota
-	releaseSent
-	releaseConfirmed // by a majority
-)
+// A lock ends in this process first, and then on the nodes. Unlock and Close release it. If it has
+// expired or was lost, lose ends it. The keys of an expired or detached lock are forgotten, and not released.
 
 // end ends l locally, and reports whether it had not ended before.
 func (m *Manager) end(l *Lock, cause error) bool {
@@ -45,49 +38,48 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 		}
 	}
 	defer l.lease.finish(releasing)
-	if l.lease.release == releaseConfirmed {
+	if l.lease.released {
 		return ErrReleased
-	}
-	if l.lease.release == releaseSent && l.entry.Reusable() && !l.entry.Reserved() {
-		return ErrReleased // the token may have a new user
 	}
 	if m.cfg.NodeTimeout > 0 && ctx.Err() != nil { // a deferred Unlock after cancellation still gets its result
 		ctx = context.WithoutCancel(ctx)
 	}
-	var r *round
-	if needsTwoSteps(l) {
-		r = m.releaseInTwoSteps(ctx, l)
-	} else {
-		r = m.releaseAndRecover(ctx, l)
+	if l.chosen != nil {
+		return l.chosen.release(ctx)
 	}
-	t := r.count()
-	if l.lease.release == releaseNotSent {
-		l.lease.release = releaseSent
-		m.collectLeftovers(l)
+	r := m.releaseRound(ctx, l)
+	if m.quorum.reconnector.shouldRetry(ctx, r) {
+		r = m.releaseRound(ctx, l)
 	}
+	return m.concludeRelease(ctx, l, r)
+}
+
+// releaseRound sends the release and waits for the votes.
+func (m *Manager) releaseRound(ctx context.Context, l *Lock) *round {
+	defer m.leaveRelease(m.enterRelease(ctx))
+	return m.releaseAndWait(ctx, l, node.Release(l.entry), tally.decided)
+}
+
+// releaseAndWait is like sendRelease, and waits until the condition holds.
+func (m *Manager) releaseAndWait(ctx context.Context, l *Lock, op node.Op, until func(tally) bool) *round {
+	r := m.sendRelease(l, op)
+	r.wait(ctx, m.releaseTimeouts(l), until)
+	m.waiters.Notified(l.entry.Key, l.turn, r.subscribers())
+	return r
+}
+
+// concludeRelease returns the result of Unlock.
+func (m *Manager) concludeRelease(ctx context.Context, l *Lock, r *round) error {
 	l.entry.Unreserve()
-	switch {
+	switch t := r.count(); {
 	case t.rejected() && keysOutstanding(l): // else the keys have merely expired meanwhile
 		return m.quorum.newError(ctx, "unlock", l.Resource(), ErrLost, r.votes())
 	case !t.majorityReplied():
 		l.entry.Reserve(l.Until())
 		return m.quorum.newError(ctx, "unlock", l.Resource(), ErrNoQuorum, r.votes())
 	}
-	l.lease.release = releaseConfirmed
+	l.lease.released = true
 	return nil
-}
-
-// releaseAndRecover releases the keys, and tries once more if the connections have failed.
-func (m *Manager) releaseAndRecover(ctx context.Context, l *Lock) *round {
-	r := m.releaseRound(ctx, l)
-	switch {
-	case !m.quorum.reconnector.shouldRetry(ctx, r):
-		return r
-	case l.entry.Reusable() && r.inDoubt():
-		// A release that has executed lets the token's next user in, whose key a second one would delete.
-		return m.verifyRelease(ctx, l, r)
-	}
-	return m.releaseRound(ctx, l)
 }
 
 // keysOutstanding reports whether the keys of an ended lock cannot have expired yet.
@@ -108,31 +100,6 @@ func (m *Manager) leaveRelease(entered bool) {
 	}
 }
 
-// releaseRound sends the release and waits for the votes.
-func (m *Manager) releaseRound(ctx context.Context, l *Lock) *round {
-	defer m.leaveRelease(m.enterRelease(ctx))
-	op := node.Release(l.entry)
-	until := tally.decided
-	if l.entry.Reusable() {
-		// The token's next user may start when Unlock returns or the lock expires, and must not meet a release.
-		m.locateKeys(ctx, l)
-		until = tally.complete
-		tooLate, returned := untilReturned(func() bool { return !keysOutstanding(l) })
-		defer returned()
-		op.TooLate = tooLate
-	}
-	r := m.sendRelease(l, op)
-	r.waitAtLeastBriefly(ctx, m.cfg.timeouts(l.lease.ttl), until)
-	m.waiters.Notified(l.entry.Key, l.turn, r.subscribers())
-	return r
-}
-
-// untilReturned returns a condition that holds once expired does, or returned has been called.
-func untilReturned(expired func() bool) (tooLate func() bool, returned func()) {
-	var done atomic.Bool
-	return func() bool { return done.Load() || expired() }, func() { done.Store(true) }
-}
-
 // sendRelease sends the release of an ended lock, and then wakes the next waiter.
 func (m *Manager) sendRelease(l *Lock, op node.Op) *round {
 	handoff := l.turn.Handoff()
@@ -146,22 +113,6 @@ func (m *Manager) sendRelease(l *Lock, op node.Op) *round {
 	return r
 }
 
-// releaseOp returns a release that no call of Unlock waits for.
-func (m *Manager) releaseOp(l *Lock) node.Op {
-	op := node.Release(l.entry)
-	if l.entry.Reusable() {
-		timeout := m.cfg.timeouts(l.lease.ttl)
-		op.TooLate = after(min(timeout.majority, max(timeout.straggler, time.Until(l.Until()))))
-	}
-	return op
-}
-
-// after returns a function that reports whether d has passed.
-func after(d time.Duration) func() bool {
-	deadline := time.Now().Add(d)
-	return func() bool { return !before(time.Now(), deadline) }
-}
-
 // lose ends a lock with ErrExpired or ErrLost. It does not block.
 func (m *Manager) lose(l *Lock, cause error) {
 	if !m.calls.enter() { // Close has ended every lock
@@ -171,19 +122,16 @@ func (m *Manager) lose(l *Lock, cause error) {
 		m.calls.leave()
 		return
 	}
-	onTime := before(time.Now(), l.Until().Add(m.cfg.timeouts(l.lease.ttl).straggler))
-	releaseAtMaxHold := m.atMaxHold(l) && (!l.entry.Reusable() || onTime)
+	releaseAtMaxHold := m.atMaxHold(l) && (l.chosen == nil || l.chosen.mayReleaseExpired())
 	if errors.Is(cause, ErrExpired) && !releaseAtMaxHold {
 		m.forget(l) // the keys expire by themselves, unless another process has resumed the lock
 	}
 	m.tasks.Go(func() error {
 		defer m.calls.leave()
-		if l.entry.Reusable() && errors.Is(cause, ErrLost) { // the token's next user may hold the lock already
-			m.abandon(l)
-			m.unlist(l)
+		if l.chosen != nil {
+			l.chosen.lose(cause)
 		} else {
-			m.sendRelease(l, m.releaseOp(l)) // after forget, this only wakes the next waiter
-			m.collectLeftovers(l)
+			m.sendRelease(l, node.Release(l.entry)) // after forget, this only wakes the next waiter
 		}
 		m.log.Warn("redlock: lock expired or was lost", "resource", l.Resource(), "carry", l.carry, "error", cause)
 		m.queueHook(m.hooks.Lost, l, cause)

@@ -53,18 +53,22 @@ func (m *Manager) renew(l *Lock) {
 	op.Background = true
 	r := m.quorum.send(op)
 	l.lease.setRenewal(r)
-	m.scheduleIn(l, m.cfg.timeouts(c.ttl).straggler)
+	timeout := m.cfg.timeouts(c.ttl)
+	if l.lease.isOutwaited() {
+		m.scheduleIn(l, timeout.straggler) // a contender may have made the repair fail
+	} else {
+		m.scheduleIn(l, timeout.majority)
+	}
 	r.when(tally.decided, func() { m.finishRenewal(c, r) })
 }
 
-// checkRenewal times out the stragglers of a renewal. By default it waits for a majority as long as
-// the connections live: a late reply is still useful, and a retry would only queue behind it.
+// checkRenewal times out a renewal that the silent nodes would decide, so that the lock can be repaired.
+// By default it waits for a majority as long as the connections live: a late reply is still useful,
+// and a retry would only queue behind it.
 func (m *Manager) checkRenewal(l *Lock, r *round) {
-	timeout := m.cfg.timeouts(l.lease.ttl).straggler
-	if m.cfg.NodeTimeout > 0 || r.count().reachKnown() {
-		r.timeOut(timeout)
-	} else {
-		m.scheduleIn(l, timeout)
+	m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).straggler)
+	if m.cfg.NodeTimeout > 0 || r.count().majorityReplied() {
+		r.timeOut(time.Since(r.start).Round(time.Millisecond))
 	}
 }
 
@@ -75,6 +79,7 @@ func (m *Manager) finishRenewal(c confirmation, r *round) {
 		m.retryRenewal(l)
 	}
 	err := m.conclude(context.Background(), c, r)
+	l.lease.setOutwaited(err != nil && r.hasTimedOut() && allowsRepair(l, r.count()))
 	l.lease.finish(extending)
 	if hook := m.hooks.Renewed; hook != nil && l.Valid() {
 		e := newLockEvent(context.Background(), l, elapsed(c.start), err)

@@ -7,10 +7,11 @@ import "github.com/redlock-go/redlock/internal/node"
 
 // allowsRepair reports whether repair may follow a round. One that was not won allows it if a
 // majority replied, the lock was not found lost, and no node has lost a key that it had confirmed
-// since the last won round. After such a loss, someone else may have held the lock.
+// since the last won round. After such a loss, someone else may have held the lock. The
+// round has waited for the other nodes, and dialed those that were down; see round.reopenLocked.
 func allowsRepair(l *Lock, t tally) bool {
 	intact := !l.entry.LostKeySince(l.lease.lastWonRound())
-	return t.won() || t.majorityReplied() && t.decided() && !t.rejected() && intact
+	return t.won() || t.divided() && t.decided() && intact
 }
 
 // repairAfter repairs the nodes that lacked the key in round r, including those that reply later.
@@ -52,7 +53,7 @@ func (m *Manager) spreadTo(l *Lock, n *node.Node) {
 
 // followAcquire aligns the nodes with a lock that has won round r, including those that reply later.
 func (m *Manager) followAcquire(l *Lock, r *round) {
-	if l.lease.autoRenew || l.Fence() != 0 || l.entry.Reusable() {
+	if l.lease.autoRenew || l.Fence() != 0 || l.chosen != nil {
 		r.observe(func(i int, result *node.Result) { m.align(l, m.quorum.nodes[i], result) })
 	}
 }

@@ -44,7 +44,7 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 	for _, n := range m.quorum.nodes {
 		n.Protect(l.entry)
 	}
-	keys := m.quorum.collect(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
+	keys := m.quorum.runOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
 	holders := holdersOf(keys, a.opts.token)
 	err = a.restoreValidity(ctx, l, start, holders)
 	if err == nil {

@@ -21,6 +21,7 @@ type round struct {
 	mu       sync.Mutex // guards the fields below; callbacks run without it
 	slots    []slot
 	tally    tally
+	timedOut bool
 	until    func(tally) bool // what the caller waits for, or nil
 	wake     chan struct{}    // gets a value once until holds, unless then is set
 	then     func()           // called once until holds
@@ -29,9 +30,10 @@ type round struct {
 
 // A slot is one node's part of a round.
 type slot struct {
-	call    node.Call
-	result  *node.Result // from the node
-	counted *node.Result // result, or a timeout if that came first
+	call     node.Call
+	redialed bool
+	result   *node.Result // from the node
+	counted  *node.Result // result, or a timeout if that came first
 }
 
 var noReplyYet = &node.Result{Vote: node.Pending, Err: errors.New("no reply before the call returned")}
@@ -54,7 +56,9 @@ func (r *round) Receive(i int, result *node.Result) {
 	r.slots[i].result = result
 	observer := r.observer
 	r.countLocked(i, result)
+	reopened := r.reopenLocked()
 	r.unlockAndSignal()
+	r.redial(reopened)
 	if observer != nil {
 		observer(i, result)
 	}
@@ -69,6 +73,34 @@ func (r *round) countLocked(i int, result *node.Result) {
 		r.tally.add(result.Vote)
 	case result == s.result && result.Vote == node.Failed:
 		s.counted = result
+	}
+}
+
+// reopenLocked takes back the votes of the unreachable nodes if they would decide the round, and returns
+// those nodes. A node may have returned since it was last dialed, and have lost the key.
+func (r *round) reopenLocked() (reopened []int) {
+	if !r.tally.divided() || r.timedOut || !r.op.Repeatable() {
+		return nil
+	}
+	for i := range r.slots {
+		if s := &r.slots[i]; s.counted != nil && s.counted.Unreachable && !s.redialed {
+			s.redialed = true
+			s.result = nil
+			s.counted = nil
+			r.tally.failed--
+			reopened = append(reopened, i)
+		}
+	}
+	return reopened
+}
+
+// redial repeats the operation on some nodes, which dial at once if they are down.
+func (r *round) redial(nodes []int) {
+	for _, i := range nodes {
+		op := r.op
+		op.Background = true
+		op.DialAfter = time.Now()
+		r.quorum.nodes[i].Send(&node.Call{Op: &op, Receiver: r})
 	}
 }
 
@@ -96,25 +128,26 @@ func (r *round) when(until func(tally) bool, then func()) {
 	r.unlockAndSignal()
 }
 
-// signal sends one value on wake, which must have room, once the condition holds. It replaces an earlier condition.
-func (r *round) signal(wake chan struct{}, until func(tally) bool) {
+// reached returns a channel that gets a value once the condition holds. It replaces an earlier condition.
+func (r *round) reached(until func(tally) bool) <-chan struct{} {
+	wake := make(chan struct{}, 1)
 	r.mu.Lock()
 	r.until = until
 	r.wake = wake
 	r.unlockAndSignal()
-}
-
-// reached is like signal with a new channel, which it returns.
-func (r *round) reached(until func(tally) bool) <-chan struct{} {
-	wake := make(chan struct{}, 1)
-	r.signal(wake, until)
 	return wake
 }
 
 // wait blocks until the condition holds, and returns the tally. Nodes that do not reply in time
 // fail. It returns early if ctx is done or the manager closes.
 func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
-	r.awaitReach(ctx, t.majority)
+	decided := tally.decided
+	if t.hasty {
+		decided = tally.reachKnown
+	}
+	if r.overdue(ctx, t.majority, decided) {
+		r.timeOut(t.majority)
+	}
 	if count := r.count(); until(count) {
 		return count
 	}
@@ -122,41 +155,48 @@ func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) ta
 	if left := t.majority - time.Since(r.start); left > 0 { // else the process was paused
 		timeout = min(timeout, left)
 	}
-	if r.quorum.await(ctx, timeout, r.reached(until)) {
+	if r.overdue(ctx, timeout, until) {
 		r.timeOut(t.straggler)
+	}
+	if canceled := !until(r.count()) && !r.hasTimedOut(); canceled && t.outlastCancel {
+		left := max(maxStragglerWait-time.Since(r.start), minRoundTrip)
+		if r.overdue(despiteClose(context.Background()), min(left, t.majority), until) {
+			r.timeOut(time.Since(r.start).Round(time.Millisecond))
+		}
 	}
 	return r.count()
 }
 
-// awaitReach waits until a majority has replied or cannot reply. After the timeout, the silent nodes fail.
-func (r *round) awaitReach(ctx context.Context, timeout time.Duration) {
-	left := timeout
-	if timeout >= 2*napTime { // leaves time for the replies after a pause
-		if r.nap(ctx, tally.reachKnown) {
-			return
+const (
+	pauseThreshold = 5 * time.Millisecond // a timer that is later than this indicates a pause
+	maxPauses      = 3                    // that are excused in one wait
+)
+
+// overdue sleeps until the condition holds, and reports whether d has passed first. It does not count time in
+// which this process was paused, for example by CPU throttling. After a pause, the timer and the replies
+// are both ready, and the replies must win.
+func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) bool) bool {
+	wake := r.reached(until)
+	for pauses, start := 0, time.Now(); r.quorum.sleep(ctx, d, wake); pauses++ {
+		late := time.Since(start) - max(d, 0)
+		if late < pauseThreshold || pauses == maxPauses {
+			return true
 		}
-		left -= min(time.Since(r.start), napTime) // any more was a pause of this process
+		d = min(d, max(late, minStragglerWait))
+		start = time.Now()
 	}
-	if r.quorum.await(ctx, left, r.reached(tally.reachKnown)) {
-		r.timeOut(timeout)
-	}
+	return false
 }
 
-// waitAtLeastBriefly is like wait, but gives the nodes maxStragglerWait from the start even if ctx is
-// done or the manager is closing.
-func (r *round) waitAtLeastBriefly(ctx context.Context, t timeouts, until func(tally) bool) {
-	if canceled := !until(r.wait(ctx, t, until)); canceled {
-		left := max(maxStragglerWait-time.Since(r.start), minRoundTrip)
-		if r.quorum.awaitUnless(nil, nil, min(left, t.majority), r.reached(until)) {
-			r.timeOut(time.Since(r.start).Round(time.Millisecond))
-		}
-	}
-}
-
-// timeOut fails the nodes that have not voted.
+// timeOut fails the nodes that have not voted. It spares one that would decide the round and is just
+// coming back, because nothing may be concluded from its silence.
 func (r *round) timeOut(after time.Duration) {
 	failures := make(votes, len(r.quorum.nodes))
+	divided := r.count().divided()
 	for i, n := range r.quorum.nodes {
+		if divided && n.Answering() {
+			continue
+		}
 		missing := "no reply"
 		if !n.Connected() {
 			missing = "no connection"
@@ -164,10 +204,19 @@ func (r *round) timeOut(after time.Duration) {
 		failures[i] = &node.Result{Vote: node.Failed, Err: fmt.Errorf("%s within %v", missing, after), Unreachable: true}
 	}
 	r.mu.Lock()
+	r.timedOut = true
 	for i, failure := range failures {
-		r.countLocked(i, failure)
+		if failure != nil {
+			r.countLocked(i, failure)
+		}
 	}
 	r.unlockAndSignal()
+}
+
+func (r *round) hasTimedOut() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.timedOut
 }
 
 // observe calls f with each node's result: at once for those that have arrived, and later for the others.

@@ -12,16 +12,12 @@ const minRoundTrip = 100 * time.Microsecond
 // sleep waits for d, and reports whether all of it passed. It returns early when ctx is done, the
 // manager closes, or wake is ready. wake may be nil.
 func (q *quorum) sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) (elapsed bool) {
-	elapsed, _ = q.sleepLate(ctx.Done(), q.ctx.Done(), d, wake)
-	return elapsed
-}
-
-// sleepLate is like sleep, and also returns by how much it has overslept.
-func (q *quorum) sleepLate(
-	canceled, closing <-chan struct{}, d time.Duration, wake <-chan struct{},
-) (elapsed bool, late time.Duration) {
 	if d <= 0 { // timers that are already due crash the race detector in a synctest bubble (Go issue 78156)
-		return true, 0
+		return true
+	}
+	closing := q.ctx.Done()
+	if ctx.Value(despiteCloseKey{}) != nil {
+		closing = nil
 	}
 	timer, pooled := q.timers.Get().(*time.Timer)
 	if pooled {
@@ -32,13 +28,20 @@ func (q *quorum) sleepLate(
 	defer q.timers.Put(timer)
 	defer timer.Stop()
 	select {
-	case due := <-timer.C:
-		return true, time.Since(due)
+	case <-timer.C:
+		return true
 	case <-wake:
-	case <-canceled:
+	case <-ctx.Done():
 	case <-closing:
 	}
-	return false, 0
+	return false
+}
+
+type despiteCloseKey struct{}
+
+// despiteClose returns a context whose waits go on when the manager closes, as those for releases must.
+func despiteClose(ctx context.Context) context.Context {
+	return context.WithValue(ctx, despiteCloseKey{}, true)
 }
 
 // jitter returns a random duration in [0, d].

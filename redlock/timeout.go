@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"cmp"
-	"context"
 	"time"
 )
 
@@ -16,9 +15,15 @@ const (
 // timeouts bound a round. They do not affect safety, because validity counts from before the
 // request is sent. Nor do they delay a successful call, which returns with the deciding vote.
 type timeouts struct {
-	majority  time.Duration // until a majority has replied
+	majority  time.Duration // for the votes that decide the round
 	straggler time.Duration // for the other nodes after that, but not beyond majority
+
+	hasty         bool // once a majority has replied, even a node that would decide the round is a straggler
+	outlastCancel bool // the nodes get maxStragglerWait even if ctx is done or the manager is closing
 }
+
+// fixedTimeout returns timeouts that give every node the same time.
+func fixedTimeout(d time.Duration) timeouts { return timeouts{majority: d, straggler: d} }
 
 // timeouts returns the timeouts for a lock with the given TTL.
 func (c *Config) timeouts(ttl time.Duration) timeouts {
@@ -31,7 +36,16 @@ func (c *Config) timeouts(ttl time.Duration) timeouts {
 
 func (t timeouts) atMost(limit time.Duration) timeouts {
 	limit = max(limit, minRoundTrip)
-	return timeouts{min(t.majority, limit), min(t.straggler, limit)}
+	t.majority = min(t.majority, limit)
+	t.straggler = min(t.straggler, limit)
+	return t
+}
+
+// releaseTimeouts returns the timeouts for releasing l.
+func (m *Manager) releaseTimeouts(l *Lock) timeouts {
+	t := m.cfg.timeouts(l.lease.ttl)
+	t.outlastCancel = true
+	return t
 }
 
 // timeoutsFor returns the timeouts for ttl, limited to the remaining validity of l.
@@ -44,32 +58,4 @@ func (m *Manager) timeoutsFor(l *Lock, ttl time.Duration) timeouts {
 // for its own, and its caller should still learn the cause before it times out.
 func (c *Config) replicaTimeout() time.Duration {
 	return cmp.Or(c.NodeTimeout*3/4, min(c.timeouts(c.TTL).majority*3/8, maxReplicaWait))
-}
-
-const (
-	pauseThreshold = 5 * time.Millisecond // a timer that is later than this indicates a pause
-	maxPauses      = 3                    // that are excused in one wait
-)
-
-// await is like sleep, but does not count time in which this process was paused, for example by
-// CPU throttling. After a pause, the timer and the replies are both ready, and the replies must win.
-func (q *quorum) await(ctx context.Context, d time.Duration, wake <-chan struct{}) (timedOut bool) {
-	if q.ctx.Err() != nil && ctx.Value(closeKey{}) != nil {
-		return q.awaitUnless(ctx.Done(), nil, d, wake)
-	}
-	return q.awaitUnless(ctx.Done(), q.ctx.Done(), d, wake)
-}
-
-// awaitUnless is await with the two channels that interrupt it, which may be nil.
-func (q *quorum) awaitUnless(canceled, closing <-chan struct{}, d time.Duration, wake <-chan struct{}) (timedOut bool) {
-	for pauses := 0; ; pauses++ {
-		elapsed, late := q.sleepLate(canceled, closing, d, wake)
-		if !elapsed {
-			return false
-		}
-		if late < pauseThreshold || pauses == maxPauses {
-			return true
-		}
-		d = min(d, max(late, minStragglerWait))
-	}
 }

@@ -10,9 +10,9 @@ import (
 var ErrOtherServer = errors.New("each connection leads to another server")
 
 const (
-	// suspectRounds is how often the witnesses must agree once one has not. A balancer that has other
+	// suspectWitnesses is how many witnesses must agree once one has not. A balancer that has other
 	// clients sends several connections to the same server by chance.
-	suspectRounds = 12
+	suspectWitnesses = 12
 
 	// A witness has to connect, where the handshake may have taken one round trip.
 	witnessRoundTrips = 6
@@ -53,8 +53,10 @@ func (b *BalancerCheck) Run(
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 	defer cancel()
 	patience := max(witnessRoundTrips*handshake, minWitnessWait)
-	for round, rounds := 0, b.rounds(); round < rounds; round++ {
-		agreed, complete := hear(ctx, summon(ctx), server.RunID, patience)
+	for needed := b.witnessesNeeded(); needed > 0; {
+		witnesses := summon(ctx)
+		needed -= cap(witnesses)
+		agreed, complete := hear(ctx, witnesses, server.RunID, patience)
 		if !agreed {
 			*b = BalancerCheck{suspect: true}
 			return ErrOtherServer
@@ -67,11 +69,10 @@ func (b *BalancerCheck) Run(
 	return nil
 }
 
-// rounds returns how many groups of witnesses the next check needs.
-func (b *BalancerCheck) rounds() int {
+func (b *BalancerCheck) witnessesNeeded() int {
 	switch {
 	case b.suspect:
-		return suspectRounds
+		return suspectWitnesses
 	case b.Verified != "": // the master has changed
 		return 2
 	}

@@ -210,7 +210,7 @@ func (s *Subscriber) group(changes map[string]Notify) map[changeGroup][]string {
 // receive dispatches messages until the connection fails.
 func (s *Subscriber) receive(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration, silent *atomic.Bool) {
 	for {
-		message, err := ReceiveWithin(ctx, pubsub, timeout)
+		message, err := receiveWithin(ctx, pubsub, timeout)
 		silent.Store(false)
 		switch message := message.(type) {
 		case *redis.Message:
@@ -246,8 +246,8 @@ func SetsNoDeadlines(client redis.UniversalClient) bool {
 	return ok && min(single.Options().ReadTimeout, single.Options().WriteTimeout) < 0
 }
 
-// ReceiveWithin returns the next message.
-func ReceiveWithin(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration) (message any, err error) {
+// receiveWithin returns the next message.
+func receiveWithin(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration) (message any, err error) {
 	defer func() {
 		if recover() != nil { // go-redis panics on an array that does not start with a string
 			err = ErrProtocol

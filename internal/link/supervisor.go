@@ -14,6 +14,9 @@ const (
 	// maxShortSessions limits how often in a row a transport reconnects at once to a server that accepts
 	// the connection and then refuses a command.
 	maxShortSessions = 3
+
+	// firstReplyTime is how long a server that has just been connected gets for the commands that have waited.
+	firstReplyTime = time.Second
 )
 
 // A Session connects to a server and serves until that fails. It has worked if the server has replied
@@ -30,11 +33,13 @@ type Supervisor struct {
 	cancel context.CancelCauseFunc
 	tasks  sync.WaitGroup
 
-	mu      *Mutex   // guards the fields below
-	args    []string // scratch space for Command.Request
-	started bool
-	waiting []Command // for the next session
-	outage  *Outage
+	mu        *Mutex   // guards the fields below
+	args      []string // scratch space for Command.Request
+	started   bool
+	waiting   []Command // for the next session
+	answering bool      // see NoteReply
+	resumedAt time.Time // when the last session was ready
+	outage    *Outage
 }
 
 // NewSupervisor returns the Supervisor of a transport that mu guards.
@@ -55,6 +60,18 @@ func (s *Supervisor) RequestLocked(c Command) Request { return c.Request(s.args)
 
 // ErrLocked returns why the server is down, or nil.
 func (s *Supervisor) ErrLocked() error { return s.outage.ErrLocked() }
+
+// NoteReply records that the server has replied to the attempt to connect that is in progress.
+func (s *Supervisor) NoteReply() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.answering = true
+}
+
+// AnsweringLocked implements that method of [Transport].
+func (s *Supervisor) AnsweringLocked() bool {
+	return s.answering || time.Since(s.resumedAt) < firstReplyTime
+}
 
 // HoldLocked keeps c for the next session, or returns why it cannot be sent.
 func (s *Supervisor) HoldLocked(c Command) error {
@@ -104,6 +121,8 @@ func (s *Supervisor) run() {
 func (s *Supervisor) fail(cause error, start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.answering = false
+	s.resumedAt = time.Time{}
 	s.outage.FailLocked(cause, start)
 	s.passWaitingLocked(s.HoldLocked)
 }
@@ -111,6 +130,8 @@ func (s *Supervisor) fail(cause error, start time.Time) {
 // ResumeLocked passes the waiting commands to a transport that is ready for them.
 func (s *Supervisor) ResumeLocked(t Transport) {
 	s.DropObsoleteLocked()
+	s.answering = false
+	s.resumedAt = time.Now()
 	s.outage.EndLocked()
 	s.passWaitingLocked(func(c Command) error { return t.SendLocked(c, Background) })
 }

@@ -30,6 +30,10 @@ type Transport interface {
 	// StatusLocked describes the connection.
 	StatusLocked() Status
 
+	// AnsweringLocked reports whether the server has replied to an attempt to connect that is in
+	// progress or has just succeeded. The commands that have waited for it may then get replies soon.
+	AnsweringLocked() bool
+
 	// DropObsoleteLocked fails the queued commands that are [Request.Obsolete], as not sent.
 	DropObsoleteLocked()
 

@@ -13,7 +13,6 @@ type Entry struct {
 	Fence    uint64 // the fencing token, or 0
 	NoExpiry bool
 
-	reusable    bool
 	lostAfter   atomic.Uint32             // 1 plus the latest round whose confirmation a node has gone back on
 	reservation atomic.Pointer[time.Time] // see Reserve
 	longestTTL  atomic.Int64              // a time.Duration
@@ -25,15 +24,12 @@ type Entry struct {
 // NewEntry returns an entry for a quorum of the given size. reusable means that another process
 // may acquire the key with the same token next.
 func NewEntry(key string, token Token, nodes int, reusable bool) *Entry {
-	e := &Entry{Key: key, Token: token, reusable: reusable, claims: make([]claim, nodes)}
+	e := &Entry{Key: key, Token: token, claims: make([]claim, nodes)}
 	for i := range e.claims {
 		e.claims[i].reusable = reusable
 	}
 	return e
 }
-
-// Reusable reports whether another process may acquire the key with the same token next.
-func (e *Entry) Reusable() bool { return e.reusable }
 
 // Reserve records that the release has missed a quorum, so that the token still belongs to this
 // process until the given time, or indefinitely if that is zero. Meanwhile an acquire with the same

@@ -163,6 +163,13 @@ func (n *Node) Connected() bool {
 	return n.transport.StatusLocked().Connected
 }
 
+// Answering reports whether the node's server is being connected, or has just been, and replies.
+func (n *Node) Answering() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.transport.AnsweringLocked()
+}
+
 // ClientClosed reports whether the user has closed the node's client, so that nothing more can be sent.
 func (n *Node) ClientClosed() bool {
 	n.mu.Lock()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"hash/maphash"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -71,6 +72,11 @@ func (k opKind) adopts() bool { return k == opTakeOver || k == opRepair }
 
 // repeatsYes reports whether one server that gets the operation twice would vote Yes twice.
 func (k opKind) repeatsYes() bool { return k.adopts() || !k.creates() && k != opRelease }
+
+// Repeatable reports whether the operation may be sent to a node again, whether or not it has executed.
+func (op *Op) Repeatable() bool {
+	return slices.Contains([]opKind{opExtend, opCheck, opPersist, opRead, opExists}, op.kind)
+}
 
 var hashSeed = maphash.MakeSeed()
 

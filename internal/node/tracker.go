@@ -143,6 +143,9 @@ func (t *releaseTracker) changed(e *Entry, before claim) {
 	case !after.ended && after.state == held:
 		t.supersede(e)
 	}
+	if e.NoExpiry && after.abandoned() && !before.abandoned() {
+		t.standIn(e)
+	}
 }
 
 // listed reports whether a claim belongs in leftovers. An ordinary release in flight does not.
@@ -194,6 +197,16 @@ func (t *releaseTracker) supersede(e *Entry) {
 	for _, earlier := range t.leftovers[e.identity()] {
 		mayRecreateKey := t.claim(earlier).inDoubt && t.barrierFailed
 		if t.claim(earlier).abandoned() && !earlier.NoExpiry && !mayRecreateKey {
+			t.update(earlier, (*claim).drop)
+		}
+	}
+}
+
+// standIn drops the abandoned claims of a token's earlier users, now that e has abandoned the same key
+// and never expires. Otherwise each use would add one for as long as the node is down.
+func (t *releaseTracker) standIn(e *Entry) {
+	for _, earlier := range t.leftovers[e.identity()] {
+		if c := t.claim(earlier); earlier != e && c.abandoned() && !c.inDoubt && !earlier.Reserved() {
 			t.update(earlier, (*claim).drop)
 		}
 	}

@@ -80,6 +80,7 @@ func (t *detecting) SendLocked(c link.Command, mode link.WriteMode) error {
 }
 
 func (t *detecting) StatusLocked() link.Status                 { return t.current.StatusLocked() }
+func (t *detecting) AnsweringLocked() bool                     { return t.current.AnsweringLocked() }
 func (t *detecting) DropObsoleteLocked()                       { t.current.DropObsoleteLocked() }
 func (t *detecting) Subscribe(channels map[string]link.Notify) { t.get().Subscribe(channels) }
 func (t *detecting) Unsubscribe(channels []string)             { t.get().Unsubscribe(channels) }

@@ -7,6 +7,7 @@
 -- Returns 1 if the key now holds the new token, otherwise 0.
 local value = redis.call('GET', KEYS[1])
 if value and (value == ARGV[1] or string.sub(value, 1, #ARGV[1] + 1) == ARGV[1] .. '\31') then
+  redis.call('PEXPIRE', KEYS[1], ARGV[3]) -- when memory is full, a script may allocate only after a write
   redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
   return 1
 end

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
@@ -98,21 +97,35 @@ type login func() ([][]string, error)
 
 // newLogin returns a login that gets the credentials once, when the first connection needs them.
 func (d *Transport) newLogin(ctx context.Context) login {
-	return sync.OnceValues(func() (commands [][]string, err error) {
-		username, password, err := d.cfg.Login(ctx)
-		switch {
-		case err != nil:
-			return nil, err
-		case username != "" && username != "default": // Kvrocks accepts no name in AUTH
-			commands = append(commands, []string{"AUTH", username, password})
-		case password != "":
-			commands = append(commands, []string{"AUTH", password})
+	// A goroutine that waits for a sync.Once would stop the clock of a synctest bubble.
+	first := make(chan struct{}, 1)
+	done := make(chan struct{})
+	var commands [][]string
+	var err error
+	return func() ([][]string, error) {
+		if link.TrySend(first) {
+			commands, err = d.loginCommands(ctx)
+			close(done)
 		}
-		if d.cfg.DB != 0 {
-			commands = append(commands, []string{"SELECT", strconv.Itoa(d.cfg.DB)})
-		}
-		return append(commands, []string{"PING"}), nil
-	})
+		<-done
+		return commands, err
+	}
+}
+
+func (d *Transport) loginCommands(ctx context.Context) (commands [][]string, err error) {
+	username, password, err := d.cfg.Login(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case username != "" && username != "default": // Kvrocks accepts no name in AUTH
+		commands = append(commands, []string{"AUTH", username, password})
+	case password != "":
+		commands = append(commands, []string{"AUTH", password})
+	}
+	if d.cfg.DB != 0 {
+		commands = append(commands, []string{"SELECT", strconv.Itoa(d.cfg.DB)})
+	}
+	return append(commands, []string{"PING"}), nil
 }
 
 // loginError returns the first error in the replies to a login. Like go-redis, it tolerates
@@ -143,6 +156,7 @@ func (c *conn) handshake(login login) error {
 	if err := cmp.Or(loginError(replies[:min(len(prefix), len(replies))]), err); err != nil {
 		return err
 	}
+	d.supervisor.NoteReply()
 	replies = replies[len(prefix):described]
 	address := c.server.Address
 	c.server = link.Describe(replies[1:])

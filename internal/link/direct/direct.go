@@ -73,11 +73,11 @@ func (d *Transport) query(done func(*link.Result), args ...string) {
 
 // StatusLocked implements [link.Transport].
 func (d *Transport) StatusLocked() link.Status {
-	if d.conn == nil {
-		return link.Status{}
-	}
-	return link.Status{Connected: true, WillWrite: len(d.conn.buffered) > 0}
+	return link.Status{Connected: d.conn != nil, WillWrite: d.conn != nil && len(d.conn.buffered) > 0}
 }
+
+// AnsweringLocked implements [link.Transport].
+func (d *Transport) AnsweringLocked() bool { return d.supervisor.AnsweringLocked() }
 
 // DropObsoleteLocked implements [link.Transport].
 func (d *Transport) DropObsoleteLocked() { d.supervisor.DropObsoleteLocked() }

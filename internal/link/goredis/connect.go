@@ -28,7 +28,7 @@ func (t *Transport) connect() (link.Server, error) {
 	}
 	t.probes = t.newProbes()
 	return server, t.handler.Accept(&server, func(commands ...[]string) ([]link.Reply, error) {
-		return runProbe(ctx, t.probes, func() ([]link.Reply, error) {
+		return runProbe(ctx, t.probes, func(ctx context.Context) ([]link.Reply, error) {
 			return execOn(ctx, t.route.Load().client, commands...)
 		})
 	})
@@ -46,13 +46,11 @@ func (t *Transport) restore() error {
 	t.mu.Lock()
 	suspect := t.suspect
 	t.mu.Unlock()
-	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout)
-	defer cancel()
-	t.checkMaster(ctx)
+	t.checkMaster(t.ctx)
 	if !suspect {
 		return nil
 	}
-	if err := t.restorePool(ctx, t.probes, ""); err != nil {
+	if err := t.restorePool(t.ctx, t.probes, "", t.supervisor.NoteReply); err != nil {
 		return err
 	}
 	t.probes = t.newProbes()
@@ -97,7 +95,7 @@ func (t *Transport) dropIdle(ctx context.Context) {
 	if t.droppedIdle {
 		limit = maxPipelines
 	}
-	_ = t.probes.run(ctx, func() error {
+	_ = t.probes.run(ctx, func(ctx context.Context) error {
 		r := t.route.Load()
 		if r.cluster != nil {
 			r.reloadSlots(ctx)
@@ -118,7 +116,7 @@ var verifiedMasters perClient[redis.Client, *atomic.Value]
 // identify describes the server behind the user's client, and checks that it is only one.
 func (t *Transport) identify(ctx context.Context) (link.Server, error) {
 	r := t.route.Load()
-	describe := func() (link.Server, error) { return t.describeAny(ctx, r) }
+	describe := func(ctx context.Context) (link.Server, error) { return t.describeAny(ctx, r) }
 	if r.cluster != nil {
 		return runProbe(ctx, t.probes, describe)
 	}
@@ -140,6 +138,7 @@ func (t *Transport) identify(ctx context.Context) (link.Server, error) {
 	if err != nil {
 		return link.Server{}, err
 	}
+	t.supervisor.NoteReply()
 	return server, t.balancer.Run(ctx, &server, time.Since(start), func(ctx context.Context) link.Witnesses {
 		masters := make(link.Witnesses, witnesses)
 		for range witnesses {

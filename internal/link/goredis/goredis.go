@@ -151,6 +151,9 @@ func (t *Transport) StatusLocked() link.Status {
 	return link.Status{Connected: t.current != nil, Closed: closed}
 }
 
+// AnsweringLocked implements [link.Transport].
+func (t *Transport) AnsweringLocked() bool { return t.supervisor.AnsweringLocked() }
+
 // DropObsoleteLocked implements [link.Transport].
 func (t *Transport) DropObsoleteLocked() {
 	t.supervisor.DropObsoleteLocked()

@@ -23,36 +23,25 @@ type pool struct {
 // minPingTimeout is the least time that an idle connection gets to show that it is alive.
 const minPingTimeout = 100 * time.Millisecond
 
-// restore returns nil when the server executes writes, and the next connection of the pool is alive.
-// It touches the idle connections only if a new one works, so a frozen server costs the application none.
-func (p pool) restore(ctx context.Context) error {
-	start := time.Now()
-	newErr := p.pingNew(ctx)
-	if link.IsTimeout(newErr) || link.IsDialError(newErr) && p.idle() == 0 {
-		return newErr
-	}
-	p.dropDead(ctx, max(minPingTimeout, 2*time.Since(start)))
+// pingNew connects to the server for a subscription, which is not part of the pool. It returns nil if
+// the server replies to the client's handshake.
+func (p pool) pingNew(ctx context.Context) error {
+	pubsub := p.within(ctx).Subscribe(ctx)
+	defer func() { _ = pubsub.Close() }()
+	return ignoreReply(pubsub.Ping(ctx))
+}
+
+// awaitWrites returns nil when the server executes writes. If it is known to be reachable, a failed dial
+// is retried, because after several the pool repeats their error for a second without dialing.
+func (p pool) awaitWrites(ctx context.Context, reachable bool) error {
 	for {
 		// CLIENT PAUSE holds back every script. The last argument is for hooks that expect a key.
 		err := p.probe(ctx, "EVAL", "return 1", "0", "")
-		// After several failed dials, the pool repeats their error for a second without dialing.
-		if remembered := newErr == nil && link.IsDialError(err); !remembered || ctx.Err() != nil {
+		if !reachable || !link.IsDialError(err) || ctx.Err() != nil {
 			return err
 		}
 		link.Sleep(ctx, minPingTimeout, nil)
 	}
-}
-
-// pingNew pings the server on the connection of a subscription, which is not part of the pool.
-func (p pool) pingNew(ctx context.Context) error {
-	client := p.within(ctx)
-	pubsub := client.Subscribe(ctx)
-	defer func() { _ = pubsub.Close() }()
-	if err := pubsub.Ping(ctx); err != nil || link.SetsNoDeadlines(client) {
-		return ignoreReply(err)
-	}
-	_, err := link.ReceiveWithin(ctx, pubsub, timeLeft(ctx))
-	return ignoreReply(err)
 }
 
 // dropDead discards idle connections until one replies. Those that the server has closed fail at once.

@@ -3,6 +3,7 @@ package goredis
 import (
 	"context"
 	"sync"
+	"time"
 )
 
 // maxBlockedProbes limits the connections that a silent server takes from a client without timeouts.
@@ -13,15 +14,18 @@ const maxBlockedProbes = 2
 // have dead connections, and a new probes takes over.
 type probes struct {
 	calls   *sync.WaitGroup
+	timeout time.Duration // of each call
 	running chan struct{} // its capacity limits the calls that have not returned
 }
 
 func (t *Transport) newProbes() probes {
-	return probes{&t.calls, make(chan struct{}, maxBlockedProbes)}
+	return probes{&t.calls, t.cfg.ConnectTimeout, make(chan struct{}, maxBlockedProbes)}
 }
 
-// runProbe calls f, but returns when ctx is done.
-func runProbe[T any](ctx context.Context, p probes, f func() (T, error)) (zero T, _ error) {
+// runProbe calls f, but returns when ctx is done or the timeout has passed.
+func runProbe[T any](ctx context.Context, p probes, f func(context.Context) (T, error)) (zero T, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+	defer cancel()
 	select {
 	case p.running <- struct{}{}:
 	case <-ctx.Done():
@@ -31,7 +35,7 @@ func runProbe[T any](ctx context.Context, p probes, f func() (T, error)) (zero T
 	done := make(chan error, 1)
 	p.calls.Go(func() {
 		var err error
-		value, err = f()
+		value, err = f(ctx)
 		<-p.running
 		done <- err
 	})
@@ -44,7 +48,7 @@ func runProbe[T any](ctx context.Context, p probes, f func() (T, error)) (zero T
 }
 
 // run is runProbe for a call without a value.
-func (p probes) run(ctx context.Context, f func() error) error {
-	_, err := runProbe(ctx, p, func() (struct{}, error) { return struct{}{}, f() })
+func (p probes) run(ctx context.Context, f func(context.Context) error) error {
+	_, err := runProbe(ctx, p, func(ctx context.Context) (struct{}, error) { return struct{}{}, f(ctx) })
 	return err
 }

@@ -24,20 +24,33 @@ var (
 	errDemoted     = errors.New("the address of the key's master leads to a replica")
 )
 
-// restorePool returns nil when the server of key executes commands again.
-func (t *Transport) restorePool(ctx context.Context, probes probes, key string) error {
+// restorePool returns nil when the server of key executes writes, and the next connection to it is alive.
+// It touches the idle connections only if a new one is not silent, so a frozen server costs the application none.
+// It calls replied as soon as the server has.
+func (t *Transport) restorePool(ctx context.Context, probes probes, key string, replied func()) error {
 	t.mu.Lock()
 	probeTakesLast := len(t.abandoned) > 0 && t.route.Load().capacity() == 2
 	t.mu.Unlock()
 	if probeTakesLast {
 		return errPoolBlocked
 	}
-	return probes.run(ctx, func() error {
-		conns, err := t.poolFor(ctx, key)
-		if err != nil {
-			return err
-		}
-		return conns.restore(ctx)
+	conns, err := t.poolFor(ctx, key)
+	if err != nil {
+		return err
+	}
+	start := time.Now()
+	err = probes.run(ctx, conns.pingNew)
+	reachable := err == nil
+	switch {
+	case reachable:
+		replied()
+	case link.IsTimeout(err), link.IsDialError(err) && conns.idle() == 0:
+		return err
+	}
+	pingTimeout := max(minPingTimeout, 2*time.Since(start))
+	return probes.run(ctx, func(ctx context.Context) error {
+		conns.dropDead(ctx, pingTimeout)
+		return conns.awaitWrites(ctx, reachable)
 	})
 }
 
@@ -116,10 +129,10 @@ func (s *shard) probeMaster(session *session, probes probes) error {
 	if r.addressFor(ctx, key) != s.address {
 		return nil
 	}
-	if err := t.restorePool(ctx, probes, key); err != nil || r.cluster == nil {
+	if err := t.restorePool(session.ctx, probes, key, func() {}); err != nil || r.cluster == nil {
 		return err
 	}
-	server, err := runProbe(ctx, probes, func() (link.Server, error) {
+	server, err := runProbe(session.ctx, probes, func(ctx context.Context) (link.Server, error) {
 		conns, err := t.poolFor(ctx, key)
 		if err != nil {
 			return link.Server{}, err

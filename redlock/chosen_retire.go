@@ -3,12 +3,15 @@ package redlock
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
 )
 
-// The release of a reusable token cannot be repeated, because the first may have let the token's next
+// The release of a chosen token cannot be repeated, because the first may have let the token's next
 // user in. If it is lost, a key without expiry would stay forever. Such a lock is therefore released
 // in two steps that can both be repeated. First its keys are retired: they pass to an heir, an entry
 // with a fresh token and an expiry, and the resource stays locked. Then the heir is released, but only
@@ -30,38 +33,38 @@ type retirement struct {
 	deadline time.Time // after which the heir may expire, and the token may have a new user
 }
 
-func needsTwoSteps(l *Lock) bool { return l.entry.Reusable() && l.entry.NoExpiry }
-
 // releaseInTwoSteps returns the votes on the first step, or those on the second if that has reached no
 // majority. If the first reaches none, it is retried in the background for as long as that is safe.
-func (m *Manager) releaseInTwoSteps(ctx context.Context, l *Lock) *round {
-	first := l.lease.retirement == nil || !before(time.Now(), l.lease.retirement.deadline)
+func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
+	m, l := c.m, c.lock
+	first := c.retirement == nil || !before(time.Now(), c.retirement.deadline)
 	if first {
-		l.lease.retirement = m.newRetirement(l)
+		c.retirement = c.newRetirement()
 	}
-	current := l.lease.retirement
-	retired := m.retire(ctx, l)
+	current := c.retirement
+	retired := c.retire(ctx)
 	if m.quorum.reconnector.shouldRetry(ctx, retired) {
-		retired = m.retire(ctx, l)
+		retired = c.retire(ctx)
 	}
 	if t := retired.count(); !t.majorityReplied() && !t.rejected() {
 		m.unlist(l)
 		if first && m.calls.enter() {
 			m.tasks.Go(func() error {
 				defer m.calls.leave()
-				m.keepRetiring(l, current)
+				c.keepRetiring(current)
 				return nil
 			})
 		}
 		return retired
 	}
-	if released := m.releaseHeir(ctx, l); !released.count().majorityReplied() {
+	if released := c.releaseHeir(ctx); !released.count().majorityReplied() {
 		return released
 	}
 	return retired
 }
 
-func (m *Manager) newRetirement(l *Lock) *retirement {
+func (c *chosenToken) newRetirement() *retirement {
+	m, l := c.m, c.lock
 	nodes := len(m.quorum.nodes)
 	heir := node.NewEntry(l.entry.Key, node.NewToken(&m.cfg.Owner), nodes, false)
 	heir.NoteTTL(heirTTL)
@@ -70,16 +73,17 @@ func (m *Manager) newRetirement(l *Lock) *retirement {
 
 // retire sends the first step, and returns the votes. A node on which an earlier copy may still execute
 // has failed, whatever its reply.
-func (m *Manager) retire(ctx context.Context, l *Lock) *round {
+func (c *chosenToken) retire(ctx context.Context) *round {
+	m, l := c.m, c.lock
 	defer m.leaveRelease(m.enterRelease(ctx))
-	r := l.lease.retirement
-	m.locateKeys(ctx, l)
+	r := c.retirement
+	c.locateKeys(ctx)
 	op := node.Retire(l.entry, r.heir)
-	tooLate, returned := untilReturned(func() bool { return !before(time.Now(), r.deadline) })
-	defer returned()
-	op.TooLate = tooLate
+	var returned atomic.Bool
+	defer returned.Store(true)
+	op.TooLate = func() bool { return returned.Load() || !before(time.Now(), r.deadline) }
 	sent := m.quorum.send(op)
-	sent.waitAtLeastBriefly(ctx, m.cfg.timeouts(l.lease.ttl), tally.complete)
+	sent.wait(ctx, m.releaseTimeouts(l), tally.complete)
 
 	r.heir.End()
 	settled := newRound(m.quorum)
@@ -99,22 +103,21 @@ func (m *Manager) retire(ctx context.Context, l *Lock) *round {
 }
 
 // releaseHeir ends the retirement with its second step, which the nodes retry by themselves.
-func (m *Manager) releaseHeir(ctx context.Context, l *Lock) *round {
-	heir := m.reclaimHeir(l)
-	timeout := m.cfg.timeouts(l.lease.ttl)
-	released := m.sendRelease(l, node.Release(heir))
-	released.waitAtLeastBriefly(ctx, timeout, tally.decided)
+func (c *chosenToken) releaseHeir(ctx context.Context) *round {
+	m, l := c.m, c.lock
+	heir := c.reclaimHeir()
+	released := m.releaseAndWait(ctx, l, node.Release(heir), tally.decided)
 	if m.quorum.reconnector.shouldRetry(ctx, released) {
-		released = m.quorum.run(ctx, m.quorum.holderCalls, node.Release(heir), timeout, tally.decided)
+		return m.quorum.run(ctx, m.quorum.holderCalls, node.Release(heir), m.cfg.timeouts(l.lease.ttl), tally.decided)
 	}
-	m.waiters.Notified(l.entry.Key, l.turn, released.subscribers())
 	return released
 }
 
 // reclaimHeir ends the first step, and returns the heir, which may now be released where that is safe.
-func (m *Manager) reclaimHeir(l *Lock) *node.Entry {
-	r := l.lease.retirement
-	l.lease.retirement = nil
+func (c *chosenToken) reclaimHeir() *node.Entry {
+	m, l := c.m, c.lock
+	r := c.retirement
+	c.retirement = nil
 	for i, n := range m.quorum.nodes {
 		if r.reached[i] && !n.MayHold(l.entry) {
 			n.Reclaim(r.heir)
@@ -126,12 +129,13 @@ func (m *Manager) reclaimHeir(l *Lock) *node.Entry {
 // retireAttempt releases the keys of a failed attempt that may have lost their expiry. Unlike Unlock, it
 // cannot go on in the background: once the call has failed, another process may use the token, or resume
 // the lock.
-func (m *Manager) retireAttempt(ctx context.Context, l *Lock) {
-	r := m.newRetirement(l)
-	l.lease.retirement = r
+func (c *chosenToken) retireAttempt(ctx context.Context) {
+	m := c.m
+	r := c.newRetirement()
+	c.retirement = r
 	for more := true; more; more = m.quorum.sleep(ctx, retireInterval, nil) && before(time.Now(), r.deadline) {
-		if t := m.retire(ctx, l).count(); t.majorityReplied() || t.rejected() {
-			m.quorum.send(node.Release(m.reclaimHeir(l)))
+		if t := c.retire(ctx).count(); t.majorityReplied() || t.rejected() {
+			m.quorum.send(node.Release(c.reclaimHeir()))
 			return
 		}
 	}
@@ -139,28 +143,47 @@ func (m *Manager) retireAttempt(ctx context.Context, l *Lock) {
 
 // keepRetiring repeats the first step until a majority replies. When the manager closes, it makes one
 // more attempt.
-func (m *Manager) keepRetiring(l *Lock, r *retirement) {
+func (c *chosenToken) keepRetiring(r *retirement) {
+	m := c.m
 	for before(time.Now(), r.deadline) {
 		closing := !m.quorum.sleep(m.ctx, retireInterval, nil)
-		if m.retireAgain(l, r) || closing {
+		if c.retireAgain(r) || closing {
 			return
 		}
 	}
 }
 
 // retireAgain makes one attempt, and reports whether the retirement has ended.
-func (m *Manager) retireAgain(l *Lock, r *retirement) (ended bool) {
+func (c *chosenToken) retireAgain(r *retirement) (ended bool) {
+	m, l := c.m, c.lock
 	for busy := l.lease.tryBegin(releasing); busy != nil; busy = l.lease.tryBegin(releasing) {
 		<-busy // an Unlock, whose waits are bounded
 	}
 	defer l.lease.finish(releasing)
-	if l.lease.retirement != r {
+	if c.retirement != r {
 		return true
 	}
 	// Once this manager has taken the keys over, they may have passed to anybody.
-	if takenOver := !l.entry.Reserved(); !takenOver && !m.retire(m.ctx, l).count().majorityReplied() {
+	if takenOver := !l.entry.Reserved(); !takenOver && !c.retire(m.ctx).count().majorityReplied() {
 		return false
 	}
-	m.releaseHeir(m.ctx, l)
+	c.releaseHeir(m.ctx)
 	return true
+}
+
+// releasePermanent releases the locks without expiry that Close has ended. Once ctx is done, one step has to do.
+func releasePermanent(ctx context.Context, tokens []*chosenToken) {
+	ctx = despiteClose(ctx)
+	var releases errgroup.Group
+	releases.SetLimit(closeChunk)
+	for _, c := range tokens {
+		releases.Go(func() error {
+			if ctx.Err() == nil {
+				return c.m.release(ctx, c.lock)
+			}
+			c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.entry)))
+			return nil
+		})
+	}
+	_ = releases.Wait() // drainNodes reports what is left
 }

@@ -1,0 +1,159 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/node"
+)
+
+// A chosenToken removes the keys of a lock whose token the caller chose. Locks with generated tokens have none.
+//
+// A release compares only the token, and another process may use a chosen one next. A late release could
+// therefore delete the key of that next user. So it is sent once, in time, and only to the nodes that are
+// known to have the key. Keys on the other nodes are abandoned to the sweeper (chosen_sweep.go). Keys without
+// expiry are too costly to abandon, and are first retired to a generated token (chosen_retire.go).
+type chosenToken struct {
+	m    *Manager
+	lock *Lock
+
+	// These belong to the lease's releasing activity.
+	sent       bool        // Unlock has sent a release
+	retirement *retirement // the one in progress, or nil
+}
+
+// release implements Unlock.
+func (c *chosenToken) release(ctx context.Context) error {
+	entry := c.lock.entry
+	if c.sent && !entry.Reserved() {
+		return ErrReleased // the token may have a new user
+	}
+	var r *round
+	if entry.NoExpiry {
+		r = c.releaseInTwoSteps(ctx)
+	} else {
+		r = c.releaseAndRecover(ctx)
+	}
+	if !c.sent {
+		c.sent = true
+		c.m.sweeper.add(c)
+	}
+	return c.m.concludeRelease(ctx, c.lock, r)
+}
+
+// releaseAndRecover releases the keys, and tries once more if the connections have failed.
+func (c *chosenToken) releaseAndRecover(ctx context.Context) *round {
+	r := c.releaseRound(ctx)
+	switch {
+	case !c.m.quorum.reconnector.shouldRetry(ctx, r):
+		return r
+	case r.inDoubt(): // if it has executed, the token's next user may have a key that a second one would delete
+		return c.verifyRelease(ctx, r)
+	}
+	return c.releaseRound(ctx)
+}
+
+// releaseRound sends the release and waits for all votes. The token's next user may start when Unlock
+// returns or the lock expires, and must not meet the release.
+func (c *chosenToken) releaseRound(ctx context.Context) *round {
+	defer c.m.leaveRelease(c.m.enterRelease(ctx))
+	c.locateKeys(ctx)
+	var returned atomic.Bool
+	defer returned.Store(true)
+	op := node.Release(c.lock.entry)
+	op.TooLate = func() bool { return returned.Load() || !keysOutstanding(c.lock) }
+	return c.m.releaseAndWait(ctx, c.lock, op, tally.complete)
+}
+
+// locateKeys checks the nodes that may have the key, so that it can be released where it exists.
+func (c *chosenToken) locateKeys(ctx context.Context) {
+	m, l := c.m, c.lock
+	if !m.quorum.any(func(n *node.Node) bool { return n.MayHold(l.entry) && !n.Holds(l.entry) }) {
+		return
+	}
+	timeout := m.releaseTimeouts(l)
+	if !l.entry.NoExpiry {
+		timeout = timeout.atMost(time.Until(l.Until()) / 2)
+	}
+	m.quorum.send(node.Check(l.entry)).wait(ctx, timeout, tally.complete)
+}
+
+// verifyRelease checks the nodes whose reply to a release was lost, and returns the corrected votes.
+func (c *chosenToken) verifyRelease(ctx context.Context, release *round) *round {
+	m, l := c.m, c.lock
+	checks := m.quorum.run(ctx, m.quorum.holderCalls, node.Check(l.entry), m.cfg.timeouts(l.lease.ttl), tally.complete)
+	stillThere := checks.votes()
+	corrected := newRound(m.quorum)
+	for i, result := range release.votes() {
+		if result.InDoubt && stillThere[i].Vote == node.No {
+			result = &node.Result{Vote: node.Yes}
+		}
+		corrected.Receive(i, result)
+	}
+	return corrected
+}
+
+// rollBack removes the keys of a failed attempt, which got the given votes. op releases them.
+func (c *chosenToken) rollBack(ctx context.Context, op node.Op, v votes) {
+	m, l := c.m, c.lock
+	interrupted := ctx.Err() != nil || m.ctx.Err() != nil
+	switch {
+	case holderMayNeedOurKeys(v):
+		c.abandon()
+	case !l.entry.NoExpiry:
+		m.quorum.send(c.timely(op))
+	case interrupted: // there is no time for two steps, and nothing else will remove the keys
+		op.TooLate = after(m.cfg.timeouts(l.lease.ttl).majority)
+		m.quorum.send(op)
+	default:
+		c.retireAttempt(ctx)
+	}
+	m.sweeper.add(c)
+}
+
+// holderMayNeedOurKeys reports whether a failed attempt may have met a holder with the same token
+// that has lost a node. That holder's repair takes the attempt's keys for its own.
+func holderMayNeedOurKeys(v votes) bool {
+	t := v.tally()
+	sameToken := v.count(func(r *node.Result) bool { return r.SameToken })
+	quorum := majority(t.total)
+	return sameToken > 0 && sameToken < quorum && sameToken+t.failed+t.pending() >= quorum
+}
+
+// lose removes the keys of a lock that has ended with ErrExpired or ErrLost.
+func (c *chosenToken) lose(cause error) {
+	if errors.Is(cause, ErrLost) { // the token's next user may hold the lock already
+		c.abandon()
+		c.m.unlist(c.lock)
+	} else {
+		c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.entry)))
+	}
+	c.m.sweeper.add(c)
+}
+
+// mayReleaseExpired reports whether the lock has only just expired, so that its token has no new user yet.
+func (c *chosenToken) mayReleaseExpired() bool {
+	return before(time.Now(), c.lock.Until().Add(c.m.cfg.timeouts(c.lock.lease.ttl).straggler))
+}
+
+// abandon gives up the keys without releasing them.
+func (c *chosenToken) abandon() {
+	for _, n := range c.m.quorum.nodes {
+		n.Abandon(c.lock.entry)
+	}
+}
+
+// timely gives a deadline to a release that no call of Unlock waits for.
+func (c *chosenToken) timely(op node.Op) node.Op {
+	timeout := c.m.cfg.timeouts(c.lock.lease.ttl)
+	op.TooLate = after(min(timeout.majority, max(timeout.straggler, time.Until(c.lock.Until()))))
+	return op
+}
+
+// after returns a function that reports whether d has passed.
+func after(d time.Duration) func() bool {
+	deadline := time.Now().Add(d)
+	return func() bool { return !before(time.Now(), deadline) }
+}

@@ -1,0 +1,215 @@
+package redlock
+
+import (
+	"context"
+	"math"
+	"sync"
+	"time"
+)
+
+// A lease is a lock's validity and the state of its renewal. It does no I/O.
+type lease struct {
+	// These are constant once the lock is held. Times are offsets on the scheduler's clock.
+	ttl        time.Duration
+	acquiredAt time.Duration // the start of the winning attempt
+	maxHold    time.Duration
+
+	// The scheduler's mutex guards these.
+	dueAt     time.Duration
+	heapIndex int32
+
+	autoRenew bool // constant
+	released  bool // a majority has confirmed it; belongs to the releasing activity
+
+	// mu guards the remaining fields.
+	activities       activity // those in progress
+	incompleteRounds uint8    // renewals since all nodes last had the key
+	outwaited        bool     // the last renewal has waited in vain for the nodes that would have decided it
+	mu               sync.Mutex
+	rounds, lastWon  uint32        // of confirmation; the acquire is round 0
+	until            time.Time     // zero if the lock does not expire
+	cause            error         // why the lock has ended, or nil
+	renewal          *round        // the renewal in flight, or nil
+	activityEnded    chan struct{} // created for the first waiter
+	lifetime         *lifetime     // created on demand
+}
+
+// A lifetime is a context that is canceled when a lease ends.
+type lifetime struct {
+	context.Context
+	cancel context.CancelCauseFunc
+}
+
+func (ls *lease) deadline() time.Time {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.until
+}
+
+// remaining returns the remaining validity, and the cause if the lease has been ended.
+func (ls *lease) remaining() (time.Duration, error) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	switch {
+	case ls.cause != nil:
+		return 0, ls.cause
+	case ls.until.IsZero():
+		return math.MaxInt64, nil
+	}
+	return remaining(time.Now(), ls.until), nil
+}
+
+// extend moves the end of the validity to until. It neither shortens a lease nor revives one.
+func (ls *lease) extend(until time.Time) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	valid := ls.cause == nil && before(time.Now(), ls.until)
+	if valid && until.After(ls.until) {
+		ls.until = until
+	}
+}
+
+// nextRound returns the number for a new round of confirmation.
+func (ls *lease) nextRound() uint32 {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.rounds++
+	return ls.rounds
+}
+
+func (ls *lease) noteWon(round uint32) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.lastWon = max(ls.lastWon, round)
+}
+
+func (ls *lease) setOutwaited(outwaited bool) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.outwaited = outwaited
+}
+
+func (ls *lease) isOutwaited() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.outwaited
+}
+
+func (ls *lease) lastWonRound() uint32 {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.lastWon
+}
+
+// end ends the lease, and reports whether it had not ended before.
+func (ls *lease) end(cause error) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.cause != nil {
+		return false
+	}
+	ls.cause = cause
+	if ls.lifetime != nil {
+		ls.lifetime.cancel(cause)
+	}
+	return true
+}
+
+func (ls *lease) context() context.Context {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.lifetime == nil {
+		ctx, cancel := context.WithCancelCause(context.Background())
+		ls.lifetime = &lifetime{ctx, cancel}
+		if ls.cause != nil {
+			cancel(ls.cause)
+		}
+	}
+	return ls.lifetime
+}
+
+// An activity is work of which a lease allows one instance at a time.
+type activity uint8
+
+const (
+	extending activity = 1 << iota // Extend, ExtendBy or a renewal
+	releasing
+)
+
+// tryBegin starts an activity and returns nil. If it is already in progress, tryBegin returns a
+// channel to wait on before trying again. Unlike a mutex, that can be combined with a context.
+func (ls *lease) tryBegin(a activity) (busy <-chan struct{}) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.activities&a == 0 {
+		ls.activities |= a
+		return nil
+	}
+	if ls.activityEnded == nil {
+		ls.activityEnded = make(chan struct{})
+	}
+	return ls.activityEnded
+}
+
+// finish ends an activity that tryBegin has started.
+func (ls *lease) finish(a activity) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.activities &^= a
+	if ls.activityEnded != nil {
+		close(ls.activityEnded)
+		ls.activityEnded = nil
+	}
+}
+
+func (ls *lease) setRenewal(r *round) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.renewal = r
+}
+
+func (ls *lease) renewalInFlight() *round {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.renewal
+}
+
+const (
+	minSpreadDelay      = 20 * time.Millisecond // lets the losers of a contended acquire release their keys
+	maxIncompleteRounds = 12                    // takes the delay beyond any renewal interval
+)
+
+// spreadDelay returns how soon to renew a lock that some node lacks. It doubles with each
+// renewal that leaves the lock incomplete.
+func (ls *lease) spreadDelay() time.Duration {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return minSpreadDelay << ls.incompleteRounds
+}
+
+func (ls *lease) doubleSpreadDelay() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.incompleteRounds = min(ls.incompleteRounds+1, maxIncompleteRounds)
+}
+
+func (ls *lease) resetSpreadDelay() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.incompleteRounds = 0
+}
+
+// validUntil returns the end of the validity that a TTL gives l, counted from start.
+func (m *Manager) validUntil(l *Lock, start time.Time, ttl time.Duration) time.Time {
+	return start.Add(min(m.cfg.validity(ttl), l.lease.maxHold-m.age(l, start)))
+}
+
+// age returns how long l has been held at time t.
+func (m *Manager) age(l *Lock, t time.Time) time.Duration {
+	return m.scheduler.offset(t) - l.lease.acquiredAt
+}
+
+// atMaxHold reports whether the validity of l has reached the limit set by WithMaxHold.
+func (m *Manager) atMaxHold(l *Lock) bool {
+	return !l.entry.NoExpiry && m.age(l, l.Until()) >= l.lease.maxHold
+}
