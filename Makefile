@@ -94,7 +94,7 @@ SIMULATE ?= 2m
 
 simulate: ## Run the simulations in fake time, with random seeds for SIMULATE=2m
 	$(GO) test -count=1 -run '^(TestTryLock_OneWinner|TestRenew_LossBeforeNextHolder|TestWait_SimultaneousManagers)$$' ./redlock -rounds 500
-	$(GO) test -count=1 -timeout 0 -run '^TestSimulation(_Progress|_Revival)?$$' ./redlock -sim.seed 0 -sim.duration $(SIMULATE)
+	$(GO) test -count=1 -timeout 0 -run '^TestSimulation(_Progress|_Revival|_Overlap|_SlowNode)?$$' ./redlock -sim.seed 0 -sim.duration $(SIMULATE)
 
 servers: redis ## Get every supported server: as an image, or else unpacked under .bin
 	@scripts/images.sh --pull || scripts/servers.sh redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -295,5 +296,25 @@ func TestNoExpiry_EarlierUseOfToken(t *testing.T) {
 		refuse("")
 		faketime.Advance(cleanupTime)
 		r.requireKeys("a", 0)
+	})
+}
+
+// Using a token again and again while a node is down accumulates neither goroutines nor work.
+func TestNoExpiry_ReuseWhileDown(t *testing.T) {
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
+		r.nodes[2].Kill()
+		r.mustUnlock(first)
+		goroutines := runtime.NumGoroutine()
+		for range 100 {
+			r.mustUnlock(r.mustLock(r.Manager, "a", permanentJob...))
+		}
+		require.Between(t, "new goroutines", runtime.NumGoroutine()-goroutines, -5, 5)
+
+		before := r.commandCount()
+		r.nodes[2].Start()
+		faketime.Advance(cleanupTime)
+		r.requireKeys("a", 0)
+		require.Between(t, "commands for the cleanup", r.commandCount()-before, 1, 10)
 	})
 }

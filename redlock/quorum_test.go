@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
@@ -85,4 +86,41 @@ func TestQuorum_NodeTimeout(t *testing.T) {
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Equal(t, "elapsed time", time.Since(start), shortTimeout.NodeTimeout)
 	})
+}
+
+// Every call waits for a slow node whose vote decides it, and dials one that has just returned.
+func TestRound_DecidingVote(t *testing.T) {
+	t.Parallel()
+	calls := map[string]func(*rig, *redlock.Lock) error{
+		"Extend":   func(r *rig, l *redlock.Lock) error { return l.Extend(r.t.Context(), 0) },
+		"IsHeld":   func(r *rig, l *redlock.Lock) error { _, err := l.IsHeld(r.t.Context()); return err },
+		"IsLocked": func(r *rig, _ *redlock.Lock) error { _, err := r.IsLocked(r.t.Context(), "a"); return err },
+		"Resume": func(r *rig, l *redlock.Lock) error {
+			require.NoError(r.t, l.Detach())
+			_, err := r.Resume(r.t.Context(), "a", l.Token())
+			return err
+		},
+		"Lock": func(r *rig, _ *redlock.Lock) error {
+			r.nodes[2].Set("b", "an orphan", time.Minute)
+			_, err := r.Lock(r.t.Context(), "b", redlock.WithWait(3*time.Second))
+			return err
+		},
+	}
+	for name, fault := range map[string]func(*fakeredis.Node){
+		"slow": func(n *fakeredis.Node) { n.SetDelay(0, 350*time.Millisecond) },
+		"just back": func(n *fakeredis.Node) {
+			n.Kill()
+			faketime.Advance(time.Millisecond)
+			n.Start()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachCase(t, 3, redlock.Config{}, calls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
+				lock := r.mustLock(r.Manager, "a")
+				r.nodes[2].FlushAll()
+				fault(r.nodes[1])
+				require.NoError(t, call(r, lock))
+			})
+		})
+	}
 }

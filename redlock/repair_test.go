@@ -1,9 +1,13 @@
 package redlock_test
 
 import (
+	"context"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
@@ -148,6 +152,42 @@ func TestRepair_AfterLongAbsence(t *testing.T) {
 		r.nodes[0].Start()
 		faketime.Advance(20 * time.Second)
 		require.NoError(t, lock.Err())
+		r.mustUnlock(lock)
+	})
+}
+
+// A rolling restart is repaired node by node, although the application's commands occupy its clients.
+func TestRepair_BusyClient(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, redlock.Config{}, map[string]redis.Options{
+		"full pool":   {PoolSize: 2},
+		"shared pool": {PoolSize: 2, PipelinePoolSize: -1},
+		"limiter":     {PoolSize: 2, Limiter: new(limiter)},
+	}, func(t *testing.T, r *rig, options redis.Options) {
+		ctx, cancel := context.WithCancel(t.Context())
+		var consumers sync.WaitGroup
+		defer consumers.Wait()
+		defer cancel()
+		cfg := redlock.Config{TTL: 3 * time.Minute}
+		for i, n := range r.nodes {
+			n.OnCommand(when("BLPOP", fakeredis.Action{Delay: 500 * time.Millisecond, Reply: "*-1\r\n"}))
+			options.Addr = nodeAddress(i)
+			client := r.newClient(options)
+			cfg.Nodes = append(cfg.Nodes, redlock.Client(client))
+			for range options.PoolSize {
+				consumers.Go(func() {
+					for ctx.Err() == nil {
+						client.BLPop(ctx, time.Second, "queue")
+					}
+				})
+			}
+		}
+		lock := r.mustLock(r.newManager(cfg), "a", redlock.WithAutoRenew())
+		for _, n := range r.nodes {
+			n.StartEmpty()
+			faketime.Advance(8 * time.Second)
+			r.requireKeys("a", 3)
+		}
 		r.mustUnlock(lock)
 	})
 }

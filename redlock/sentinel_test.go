@@ -302,3 +302,21 @@ func TestSentinel_Credentials(t *testing.T) {
 		r.connect()
 	})
 }
+
+// A Sentinel that has stopped replying does not fail a call with a short NodeTimeout.
+func TestSentinel_ShortTimeout(t *testing.T) {
+	t.Parallel()
+	for kind, node := range sentinelKinds {
+		t.Run(kind, func(t *testing.T) {
+			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+				nodes := []redlock.Node{node(r, r.net.DialContext)}
+				m := r.newManager(redlock.Config{Nodes: nodes, NodeTimeout: 100 * time.Millisecond})
+				r.mustUnlock(r.mustLock(m, "a"))
+				faketime.Advance(2 * time.Second)  // the view of the master is no longer trusted
+				each(fakes, (*fakeSentinel).Pause) // a failover client has chosen any one of them
+				r.mustUnlock(r.mustLock(m, "a"))
+				each(fakes, (*fakeSentinel).Resume)
+			})
+		})
+	}
+}

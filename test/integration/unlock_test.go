@@ -168,3 +168,13 @@ func TestUnlock_CanceledContext(t *testing.T) {
 	q.wantFree(t, before.Resource())
 	q.wantFree(t, during.Resource())
 }
+
+// A server whose memory is full releases a lock with a caller-chosen token and no expiry.
+func TestUnlock_FullMemory(t *testing.T) {
+	t.Parallel()
+	q := own(t, 1, servers.Options{})
+	lock := q.lock(t, q.manager(t, redlock.Config{}), redlock.WithToken("job"), redlock.WithNoExpiry())
+	defer replyFaults["OOM"].begin(t, q.servers[0])()
+	require.NoError(t, lock.Unlock(t.Context()))
+	q.wantFree(t, lock.Resource())
+}

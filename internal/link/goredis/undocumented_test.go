@@ -1,0 +1,184 @@
+package goredis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/redlock-go/redlock/internal/link"
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+)
+
+// These tests pin the behavior of go-redis that undocumented.go lists. If one fails after an upgrade,
+// that file must change.
+
+func TestMain(m *testing.M) {
+	logging.Disable()
+	m.Run()
+}
+
+const address = "10.0.0.1:6379"
+
+var noNotifications = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled} // they resolve names
+
+func newClient(t *testing.T, network *fakeredis.Net, options redis.Options) *redis.Client {
+	options.Addr = address
+	options.Dialer = network.DialContext
+	options.Protocol = 2
+	options.MaintNotificationsConfig = noNotifications
+	client := redis.NewClient(&options)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+// A failover client is recognized, and queryMaster moves it to the master that its Sentinel reports.
+func TestUndocumented_FailoverClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		network.Start(t, address)
+		promoted := network.Start(t, "10.0.0.2:6379")
+		var master atomic.Value
+		master.Store("10.0.0.1")
+		network.Start(t, "10.0.1.1:26379").OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			switch {
+			case c.Name != "SENTINEL":
+			case strings.EqualFold(c.Args[0], "SENTINELS"):
+				a.Reply = "*0\r\n"
+			default:
+				a.Reply = fmt.Sprintf("*2\r\n$8\r\n%s\r\n$4\r\n6379\r\n", master.Load())
+			}
+			return a
+		})
+		client := redis.NewFailoverClient(&redis.FailoverOptions{
+			SentinelAddrs: []string{"10.0.1.1:26379"}, MasterName: "leader", Dialer: network.DialContext, Protocol: 2,
+		})
+		defer client.Close()
+		require.Equal(t, "isFailoverClient of a failover client", isFailoverClient(client), true)
+		require.Equal(t, "isFailoverClient of another", isFailoverClient(newClient(t, network, redis.Options{})), false)
+
+		require.NoError(t, execOnce(t.Context(), client, []string{"SET", "before", "1"}))
+		master.Store("10.0.0.2")
+		require.NoError(t, queryMaster(t.Context(), client))
+		require.NoError(t, execOnce(t.Context(), client, []string{"SET", "after", "1"}))
+		require.Equal(t, "keys on the new master", fmt.Sprint(promoted.Keys()), "[after]")
+	})
+}
+
+// A dialCounter is a hook that counts the connections.
+type dialCounter struct{ atomic.Int32 }
+
+func (c *dialCounter) DialHook(next redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		c.Add(1)
+		return next(ctx, network, address)
+	}
+}
+
+func (*dialCounter) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (*dialCounter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+// execAside uses a new connection with the client's hooks and OnConnect, and leaves the client as it was.
+func TestUndocumented_ExecAside(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		server := network.Start(t, address)
+		server.SetRunID("first")
+		var connects atomic.Int32
+		client := newClient(t, network, redis.Options{OnConnect: func(context.Context, *redis.Conn) error {
+			connects.Add(1)
+			return nil
+		}})
+		dials := new(dialCounter)
+		client.AddHook(dials)
+		require.NoError(t, execOnce(t.Context(), client, []string{"PING"}))
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Equal(t, "the run_id", link.MasterID(execAside(ctx, client, link.WitnessCommands)), "first")
+		require.Equal(t, "dials through the hook", dials.Load(), 2)
+		require.Equal(t, "calls of OnConnect", connects.Load(), 2)
+
+		before := len(server.Commands())
+		require.NoError(t, client.Ping(t.Context()).Err()) // connects the other pool
+		isInfo := func(c fakeredis.Command) bool { return c.Name == "INFO" }
+		require.Equal(t, "a later connection sends INFO", slices.ContainsFunc(server.Commands()[before:], isInfo), false)
+	})
+}
+
+func newScriptCmd(ctx context.Context, key string) *onceCmd {
+	return &onceCmd{Cmd: redis.NewCmd(ctx, "EVAL", "return redis.call('INCR', KEYS[1])", "1", key)}
+}
+
+// A command that becomes too late while it waits for a connection does not execute.
+func TestUndocumented_TooLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		server := network.Start(t, address)
+		client := newClient(t, network, redis.Options{CredentialsProvider: func() (string, string) {
+			faketime.Sleep(time.Second)
+			return "", ""
+		}})
+		start := time.Now()
+		late, timely := newScriptCmd(t.Context(), "late"), newScriptCmd(t.Context(), "timely")
+		late.tooLate = func() bool { return time.Since(start) > 0 }
+		pipe := client.Pipeline()
+		require.NoError(t, errors.Join(pipe.Process(t.Context(), late), pipe.Process(t.Context(), timely)))
+		go pipe.Exec(t.Context())
+		synctest.Wait()
+		require.Equal(t, "written before there is a connection", timely.written.Load(), false)
+		faketime.Advance(time.Second)
+		require.Equal(t, "written", timely.written.Load(), true)
+		require.Equal(t, "keys", fmt.Sprint(server.Keys()), "[timely]")
+	})
+}
+
+// A command that has executed after a redirect, and lost its reply, is not taken for one that was refused.
+func TestUndocumented_StaleError(t *testing.T) {
+	for _, lost := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			network := fakeredis.NewNet()
+			cluster := network.StartCluster(t, 2)
+			source := cluster.Owner("{a}")
+			target := cluster.AddShard()
+			client := redis.NewClusterClient(&redis.ClusterOptions{
+				Addrs: []string{source.Master().Address()}, Dialer: network.DialContext, Protocol: 2,
+				MaintNotificationsConfig: noNotifications,
+			})
+			defer faketime.Sleep(10 * time.Second) // go-redis does not wait for its reloads
+			defer client.Close()
+			require.NoError(t, execOnce(t.Context(), client, []string{"SET", "{a}warm", "1"}))
+			cluster.Migrate("{a}", target).Finish()
+			target.Master().OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+				if c.Name == "EVAL" && !lost {
+					a.Reply = "-MOVED 15495 " + source.Master().Address() + "\r\n"
+				}
+				a.CutReply = c.Name == "EVAL" && lost
+				return a
+			})
+
+			pipe := client.Pipeline()
+			first, second := newScriptCmd(t.Context(), "{a}1"), newScriptCmd(t.Context(), "{a}2")
+			require.NoError(t, errors.Join(pipe.Process(t.Context(), first), pipe.Process(t.Context(), second)))
+			_, _ = pipe.Exec(t.Context())
+			require.Equal(t, "executed", target.Master().Exists("{a}1"), lost)
+			require.Equal(t, "the error is a redirect", isRedirect(second.Err()), true)
+			require.Equal(t, "hasStaleErr", second.hasStaleErr(), lost)
+		})
+	}
+}
