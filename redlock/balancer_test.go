@@ -65,7 +65,7 @@ func TestBalancer_FirstUse(t *testing.T) {
 		}
 		r.requireKeys("a", 0)
 
-		r.nodes[1].SetRole("slave")
+		r.nodes[1].Demote()
 		faketime.Advance(time.Minute)
 		require.NoError(t, m.Ping(t.Context()))
 	})

@@ -257,7 +257,7 @@ func TestClient_Limiter(t *testing.T) {
 	})
 }
 
-// Every script has an argument where a hook that prefixes keys looks for one, probes included.
+// Every script has an argument where a hook that prefixes keys looks for one, even that of Ping.
 func TestClient_HookExpectsKey(t *testing.T) {
 	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
@@ -267,12 +267,10 @@ func TestClient_HookExpectsKey(t *testing.T) {
 				t.Errorf("the hook got %q, want an argument after numkeys", cmd.Args())
 			}
 		}))
-		r.nodes[0].Pause()
-		time.AfterFunc(1500*time.Millisecond, r.nodes[0].Resume)
+		before := countCommands(r.nodes[0], "EVALSHA")
+		require.NoError(t, a.Ping(t.Context()))
 		r.mustUnlock(r.mustLock(a.Manager, "a"))
-		if countCommands(r.nodes[0], "EVAL") == 0 {
-			t.Error("there was no probe")
-		}
+		require.Equal(t, "scripts", countCommands(r.nodes[0], "EVALSHA")-before, 3)
 	})
 }
 

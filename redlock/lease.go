@@ -20,11 +20,11 @@ type lease struct {
 
 	autoRenew bool // constant
 	released  bool // a majority has confirmed it; belongs to the releasing activity
+	outwaited bool // the last renewal has waited in vain for the deciding nodes; belongs to the extending activity
 
 	// mu guards the remaining fields.
 	activities       activity // those in progress
 	incompleteRounds uint8    // renewals since all nodes last had the key
-	outwaited        bool     // the last renewal has waited in vain for the nodes that would have decided it
 	mu               sync.Mutex
 	rounds, lastWon  uint32        // of confirmation; the acquire is round 0
 	until            time.Time     // zero if the lock does not expire
@@ -81,18 +81,6 @@ func (ls *lease) noteWon(round uint32) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.lastWon = max(ls.lastWon, round)
-}
-
-func (ls *lease) setOutwaited(outwaited bool) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	ls.outwaited = outwaited
-}
-
-func (ls *lease) isOutwaited() bool {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	return ls.outwaited
 }
 
 func (ls *lease) lastWonRound() uint32 {

@@ -105,7 +105,7 @@ func failOver(r *rig, sentinels []*fakeSentinel) {
 func pauseWrites(n *fakeredis.Node) (unpause func()) {
 	unpaused := make(chan struct{})
 	n.OnCommand(func(c fakeredis.Command) (action fakeredis.Action) {
-		if slices.Contains([]string{"EVAL", "EVALSHA", "SET", "DEL"}, c.Name) {
+		if slices.Contains([]string{"EVAL", "EVALSHA", "SET", "DEL", "PEXPIRE"}, c.Name) {
 			action.Until = unpaused
 		}
 		return action

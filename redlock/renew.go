@@ -54,7 +54,7 @@ func (m *Manager) renew(l *Lock) {
 	r := m.quorum.send(op)
 	l.lease.setRenewal(r)
 	timeout := m.cfg.timeouts(c.ttl)
-	if l.lease.isOutwaited() {
+	if l.lease.outwaited {
 		m.scheduleIn(l, timeout.straggler) // a contender may have made the repair fail
 	} else {
 		m.scheduleIn(l, timeout.majority)
@@ -79,7 +79,7 @@ func (m *Manager) finishRenewal(c confirmation, r *round) {
 		m.retryRenewal(l)
 	}
 	err := m.conclude(context.Background(), c, r)
-	l.lease.setOutwaited(err != nil && r.hasTimedOut() && allowsRepair(l, r.count()))
+	l.lease.outwaited = err != nil && r.hasTimedOut() && allowsRepair(l, r.count())
 	l.lease.finish(extending)
 	if hook := m.hooks.Renewed; hook != nil && l.Valid() {
 		e := newLockEvent(context.Background(), l, elapsed(c.start), err)

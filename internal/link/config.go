@@ -3,7 +3,9 @@ package link
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
+	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -17,14 +19,15 @@ type Config struct {
 	DB               int
 	ClientName       string
 
-	Dialer      func(ctx context.Context, network, address string) (net.Conn, error) // optional
-	TLS         func(host string) *tls.Config                                        // returns nil for plain text
+	Dialer      Dialer                        // optional
+	TLS         func(host string) *tls.Config // returns nil for plain text
 	Credentials func(ctx context.Context) (username, password string, err error)
 
 	Client     redis.UniversalClient // the user's client; if set, replaces all of the above
 	BareClient redis.UniversalClient // Client without its wrappers
 
-	Scripts ScriptSet
+	Scripts   ScriptSet
+	KeyPrefix string // of the keys that the ACL allows
 
 	Replicas       int           // how many replicas must acknowledge a write
 	ReplicaTimeout time.Duration // the timeout of WAIT
@@ -38,6 +41,9 @@ type Config struct {
 	Watchful func() bool
 }
 
+// A Dialer opens a connection.
+type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
+
 // A Resolver finds a server whose address can change.
 type Resolver interface {
 	// Resolve returns the current address. It applies its own timeout.
@@ -48,4 +54,23 @@ type Resolver interface {
 
 	// Close releases the resolver's connections.
 	Close()
+}
+
+// WaitCommand returns the WAIT that confirms the earlier writes on its connection.
+func (cfg *Config) WaitCommand() []string {
+	timeout := max(cfg.ReplicaTimeout.Milliseconds(), 1) // 0 would block forever
+	return []string{"WAIT", strconv.Itoa(cfg.Replicas), strconv.FormatInt(timeout, 10)}
+}
+
+// WaitError returns nil if a reply to WAIT confirms the writes before it.
+func (cfg *Config) WaitError(r *Reply) error {
+	switch {
+	case r.Kind == KindError:
+		return fmt.Errorf("WAIT: %w", r.Error())
+	case r.Kind != KindInteger:
+		return ErrProtocol
+	case r.N < int64(cfg.Replicas):
+		return fmt.Errorf("the replicas did not acknowledge the write in time (%d of %d)", r.N, cfg.Replicas)
+	}
+	return nil
 }

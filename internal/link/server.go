@@ -18,7 +18,6 @@ type Server struct {
 	ClientID       int64    // of our connection
 	Members        []string // the IDs of a cluster's nodes
 
-	Demoted     bool     // the member that has described a cluster is a replica
 	RoleCommand []string // repeats the check of Role
 	HasScripts  bool     // it has loaded Config.Scripts, so they are called by their digests
 }

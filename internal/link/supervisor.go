@@ -23,7 +23,7 @@ const (
 // to a command.
 type Session func() (worked bool, err error)
 
-// A Supervisor keeps a transport connected. It starts with the first command, runs one session after
+// A Supervisor is the part of a transport that keeps it connected. It starts with the first command, runs one session after
 // another, and holds the commands that arrive in between.
 type Supervisor struct {
 	handler Handler
@@ -80,14 +80,15 @@ func (s *Supervisor) HoldLocked(c Command) error {
 		return err
 	}
 	s.waiting = append(s.waiting, c)
-	s.startLocked()
+	s.StartLocked()
 	return nil
 }
 
 // TakeBackLocked keeps the commands that a session has not sent for the next one.
 func (s *Supervisor) TakeBackLocked(commands []Command) { s.waiting = append(s.waiting, commands...) }
 
-func (s *Supervisor) startLocked() {
+// StartLocked starts to connect, unless that has been done.
+func (s *Supervisor) StartLocked() {
 	if !s.started {
 		s.started = true
 		s.tasks.Go(s.run)
@@ -136,9 +137,8 @@ func (s *Supervisor) ResumeLocked(t Transport) {
 	s.passWaitingLocked(func(c Command) error { return t.SendLocked(c, Background) })
 }
 
-// HandOverLocked stops s, and passes its commands to another transport, which starts to connect.
-func (s *Supervisor) HandOverLocked(t Transport, its *Supervisor) {
-	its.startLocked()
+// HandOverLocked stops s, and passes its commands to another transport.
+func (s *Supervisor) HandOverLocked(t Transport) {
 	s.ResumeLocked(t)
 	s.cancel(ErrClosed)
 }

@@ -80,6 +80,7 @@ func New(cfg Config) *Node {
 		Dialer: s.Dialer, TLS: s.TLSFor, Credentials: n.credentials,
 		Client:         s.Client,
 		BareClient:     bareClient,
+		KeyPrefix:      cfg.KeyPrefix,
 		Scripts:        allScripts,
 		Replicas:       s.Replicas,
 		ReplicaTimeout: cfg.ReplicaTimeout,

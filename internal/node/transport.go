@@ -39,7 +39,8 @@ type detecting struct {
 // A supervised transport can hand its commands over to another.
 type supervised interface {
 	link.Transport
-	Supervisor() *link.Supervisor
+	StartLocked()
+	HandOverLocked(to link.Transport)
 }
 
 func (t *detecting) newDirect() supervised {
@@ -65,7 +66,8 @@ func (t *detecting) handOver(create func() supervised) {
 	}
 	old := t.current
 	t.current = create()
-	old.Supervisor().HandOverLocked(t.current, t.current.Supervisor())
+	t.current.StartLocked()
+	old.HandOverLocked(t.current)
 	t.retired.Go(old.Close)
 }
 

@@ -218,7 +218,7 @@ func checkInUse(t *testing.T, commands []string) {
 	t.Helper()
 	probes := 0
 	for _, command := range commands {
-		if slices.Contains([]string{"PING", "EXISTS", "EVAL"}, command) {
+		if slices.Contains([]string{"PING", "EXISTS", "PEXPIRE"}, command) {
 			probes++
 		}
 	}

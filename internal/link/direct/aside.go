@@ -2,11 +2,11 @@ package direct
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"reflect"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
@@ -31,7 +31,7 @@ func (d *Transport) checkBalancer(
 // summon starts one witness for a [link.BalancerCheck].
 func (d *Transport) summon(ctx context.Context, login login) link.Witnesses {
 	witness := make(link.Witnesses, 1)
-	d.supervisor.Go(func() { witness <- d.currentMaster(ctx, login) })
+	d.Go(func() { witness <- d.currentMaster(ctx, login) })
 	return witness
 }
 
@@ -53,7 +53,7 @@ func (d *Transport) closesOnHello(ctx context.Context, address string, login log
 func (d *Transport) execAside(
 	ctx context.Context, address string, login login, commands ...[]string,
 ) ([]link.Reply, error) {
-	socket, err := d.dialAside(ctx, address)
+	socket, err := d.cfg.Dial(ctx, address, link.HostOf(address))
 	if err != nil {
 		return nil, err
 	}
@@ -70,31 +70,18 @@ func (d *Transport) execAside(
 	return replies[len(prefix):], loginError(replies[:len(prefix)])
 }
 
-// dialAside opens another connection. A Dialer that has only one may return it again, and that must
-// be left alone.
-func (d *Transport) dialAside(ctx context.Context, address string) (net.Conn, error) {
-	cfg := d.cfg
-	if d.cfg.Dialer != nil {
-		cfg.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
-			socket, err := d.cfg.Dialer(ctx, network, address)
-			if own := d.socket.Load(); own != nil && reflect.ValueOf(socket).Comparable() && socket == *own {
-				return nil, errors.New("the Dialer returned a connection that is in use")
-			}
+// distinct returns a dialer that refuses the connection that dial has returned before. A Dialer that has
+// only one may return it again, and it must be left to its first user.
+func distinct(dial link.Dialer) link.Dialer {
+	var previous atomic.Pointer[net.Conn]
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		socket, err := dial(ctx, network, address)
+		if err != nil || !reflect.ValueOf(socket).Comparable() {
 			return socket, err
 		}
+		if last := previous.Swap(&socket); last != nil && *last == socket && socket != nil {
+			return nil, errors.New("the Dialer returned a connection that is in use")
+		}
+		return socket, nil
 	}
-	return cfg.Dial(ctx, address, link.HostOf(address))
-}
-
-// dialOwn opens the transport's own connection.
-func (d *Transport) dialOwn(ctx context.Context, address string) (net.Conn, error) {
-	socket, err := d.cfg.Dial(ctx, address, link.HostOf(address))
-	dialed := socket
-	if secure, ok := socket.(*tls.Conn); ok && d.cfg.TLS(link.HostOf(address)) != nil {
-		dialed = secure.NetConn()
-	}
-	if err == nil {
-		d.socket.Store(&dialed)
-	}
-	return socket, err
 }

@@ -53,7 +53,7 @@ func (d *Transport) dialClient(
 ) (redis.UniversalClient, error) {
 	connecting, cancel := context.WithTimeout(ctx, d.cfg.ConnectTimeout)
 	defer cancel()
-	socket, err := d.dialAside(connecting, address)
+	socket, err := d.cfg.Dial(connecting, address, link.HostOf(address))
 	if err != nil {
 		return nil, d.cfg.Explain(err)
 	}
@@ -77,7 +77,7 @@ func (d *Transport) dialClient(
 	if d.ctx.Err() != nil { // Close no longer waits for new tasks
 		return nil, errors.Join(link.ErrClosed, socket.Close(), client.Close())
 	}
-	d.supervisor.Go(func() {
+	d.Go(func() {
 		select {
 		case <-ctx.Done():
 		case <-stop:

@@ -66,7 +66,7 @@ func newConn(d *Transport, socket net.Conn, address string) *conn {
 
 // sendLocked buffers a command and arranges for it to be written.
 func (c *conn) sendLocked(command link.Command, mode link.WriteMode) error {
-	r := c.transport.supervisor.RequestLocked(command)
+	r := c.transport.RequestLocked(command)
 	if full := len(c.inFlight) >= link.MaxCommands || len(c.buffered) >= maxBytes; full && !r.Redials() {
 		return link.ErrQueueFull
 	}

@@ -67,7 +67,7 @@ func (d *Transport) open(ctx context.Context, address string, login login) (*con
 		early = d.summon(ctx, login)
 	}
 	start := time.Now()
-	socket, err := d.dialOwn(ctx, address)
+	socket, err := d.cfg.Dial(ctx, address, link.HostOf(address))
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (c *conn) handshake(login login) error {
 	if err := cmp.Or(loginError(replies[:min(len(prefix), len(replies))]), err); err != nil {
 		return err
 	}
-	d.supervisor.NoteReply()
+	d.NoteReply()
 	replies = replies[len(prefix):described]
 	address := c.server.Address
 	c.server = link.Describe(replies[1:])

@@ -4,7 +4,6 @@ package direct
 
 import (
 	"context"
-	"net"
 	"sync"
 	"sync/atomic"
 
@@ -16,14 +15,13 @@ const maxBytes = 16 << 20
 
 // A Transport implements [link.Transport].
 type Transport struct {
+	*link.Supervisor
 	cfg        link.Config
 	handler    link.Handler
-	supervisor *link.Supervisor
 	ctx        context.Context // canceled by Close
 	subscriber *link.Subscriber
-	anyServer  bool                     // the address may be load-balanced, as that of Sentinels may
-	onCluster  func()                   // see OnCluster
-	socket     atomic.Pointer[net.Conn] // of the latest connection, below TLS
+	anyServer  bool   // the address may be load-balanced, as that of Sentinels may
+	onCluster  func() // see OnCluster
 
 	// Only the supervisor's goroutine uses these.
 	barrier      barrier
@@ -37,9 +35,12 @@ type Transport struct {
 
 // New returns a transport that connects on first use.
 func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
+	if cfg.Dialer != nil {
+		cfg.Dialer = distinct(cfg.Dialer)
+	}
 	d := &Transport{cfg: cfg, handler: handler, mu: mu}
-	d.supervisor = link.NewSupervisor(handler, mu, d.runSession)
-	d.ctx = d.supervisor.Context()
+	d.Supervisor = link.NewSupervisor(handler, mu, d.runSession)
+	d.ctx = d.Context()
 	d.subscriber = link.NewSubscriber(d.ctx, new(atomic.Bool), d.subscriberClient)
 	return d
 }
@@ -48,16 +49,13 @@ func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
 // It must be called before the first command.
 func (d *Transport) OnCluster(handOver func()) { d.onCluster = handOver }
 
-// Supervisor returns what keeps the transport connected.
-func (d *Transport) Supervisor() *link.Supervisor { return d.supervisor }
-
 // SendLocked implements [link.Transport].
 func (d *Transport) SendLocked(c link.Command, mode link.WriteMode) error {
 	switch {
 	case d.ctx.Err() != nil:
 		return link.ErrClosed
 	case d.conn == nil:
-		return d.supervisor.HoldLocked(c)
+		return d.HoldLocked(c)
 	}
 	return d.conn.sendLocked(c, mode)
 }
@@ -76,12 +74,6 @@ func (d *Transport) StatusLocked() link.Status {
 	return link.Status{Connected: d.conn != nil, WillWrite: d.conn != nil && len(d.conn.buffered) > 0}
 }
 
-// AnsweringLocked implements [link.Transport].
-func (d *Transport) AnsweringLocked() bool { return d.supervisor.AnsweringLocked() }
-
-// DropObsoleteLocked implements [link.Transport].
-func (d *Transport) DropObsoleteLocked() { d.supervisor.DropObsoleteLocked() }
-
 // Subscribe implements [link.Transport].
 func (d *Transport) Subscribe(channels map[string]link.Notify) { d.subscriber.Subscribe(channels) }
 
@@ -90,9 +82,9 @@ func (d *Transport) Unsubscribe(channels []string) { d.subscriber.Unsubscribe(ch
 
 // Close implements [link.Transport].
 func (d *Transport) Close() {
-	d.supervisor.Stop()
+	d.Stop()
 	d.subscriber.Wait()
-	d.supervisor.Wait()
+	d.Wait()
 	if d.cfg.Resolver != nil {
 		d.cfg.Resolver.Close()
 	}
@@ -121,13 +113,13 @@ func (d *Transport) serve(c *conn) error {
 	} else if d.ownsName() {
 		watchers.Go(func() { d.watchName(c) })
 	}
-	d.supervisor.Go(c.writeLoop)
+	d.Go(c.writeLoop)
 	c.end(c.readLoop())
 
 	err := link.Sanitize(context.Cause(c.ctx))
 	d.detach(c, err)
 	watchers.Wait()
-	d.supervisor.Go(c.drainAndClose)
+	d.Go(c.drainAndClose)
 	d.handler.Disconnected(&c.server)
 	return err
 }
@@ -137,7 +129,7 @@ func (d *Transport) attach(c *conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.conn = c
-	d.supervisor.ResumeLocked(d)
+	d.ResumeLocked(d)
 }
 
 // detach gives up c. The outcome of the commands in flight on it is unknown.

@@ -53,7 +53,7 @@ func (t *Transport) describeAny(ctx context.Context, r *route) (link.Server, err
 	results := make(chan description, len(masters))
 	for _, master := range masters {
 		t.calls.Go(func() {
-			server, err := t.describeMember(ctx, r, pool{master, &t.calls}.within(ctx))
+			server, err := t.describeMember(ctx, r, within(ctx, master))
 			results <- description{server, err}
 		})
 	}
@@ -109,7 +109,6 @@ func (t *Transport) describeMember(ctx context.Context, r *route, via redis.Univ
 			Problem: "is a cluster, on which WAIT needs a *redis.ClusterClient",
 		}
 	}
-	server.Demoted = server.Role == "replica"
 	server.Role = "master" // commands are redirected to one
 	server.RunID = ""
 	return server, nil

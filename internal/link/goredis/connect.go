@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -21,9 +20,12 @@ func (t *Transport) connect() (link.Server, error) {
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout)
 	defer cancel()
-	server, err := t.handshake(ctx)
+	handshake := t.identify
+	if t.ownsClient {
+		handshake = t.connectCluster
+	}
+	server, err := handshake(ctx)
 	if err != nil {
-		t.handshakeFailed(err)
 		return link.Server{}, t.explain(err)
 	}
 	t.probes = t.newProbes()
@@ -41,72 +43,28 @@ func (t *Transport) explain(err error) error {
 	return t.cfg.Explain(err)
 }
 
-// restore prepares the user's client for a handshake.
+// restore prepares the user's client for a handshake. Any but the first follows a failure.
 func (t *Transport) restore() error {
-	t.mu.Lock()
-	suspect := t.suspect
-	t.mu.Unlock()
 	t.checkMaster(t.ctx)
-	if !suspect {
+	first := !t.attempted
+	t.attempted = true
+	if first || t.ownsClient {
 		return nil
 	}
-	if err := t.restorePool(t.ctx, t.probes, "", t.supervisor.NoteReply); err != nil {
-		return err
-	}
-	t.probes = t.newProbes()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.suspect = false
-	return nil
-}
-
-// handshakeFailed prepares the next attempt.
-func (t *Transport) handshakeFailed(err error) {
-	r := t.route.Load()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	switch {
-	case t.ownsClient, t.ctx.Err() != nil:
-	case r.cluster != nil:
-		r.cluster.ReloadState(t.ctx)
-	default:
-		t.suspect = link.IsTimeout(err) || link.IsDisconnect(err) || link.IsDialError(err)
-	}
-}
-
-// handshake identifies the server. If the pool's connections lead to the wrong one, it tries new ones.
-func (t *Transport) handshake(ctx context.Context) (link.Server, error) {
-	if t.ownsClient {
-		return t.connectCluster(ctx)
-	}
-	server, err := t.identify(ctx)
-	demoted := err == nil && server.Role == "replica" || link.HasCode(link.Sanitize(err), "MASTERDOWN")
-	if !demoted && !errors.Is(err, link.ErrOtherServer) {
-		return server, err
-	}
-	t.dropIdle(ctx)
-	return t.identify(ctx)
-}
-
-// dropIdle discards the idle connections, because they lead to a server that the address may have
-// left. It discards all only once, since the application reconnects while the address stays.
-func (t *Transport) dropIdle(ctx context.Context) {
-	limit := math.MaxInt
-	if t.droppedIdle {
-		limit = maxPipelines
-	}
-	_ = t.probes.run(ctx, func(ctx context.Context) error {
-		r := t.route.Load()
-		if r.cluster != nil {
-			r.reloadSlots(ctx)
+	if cluster := t.route.Load().cluster; cluster != nil {
+		cluster.ReloadState(t.ctx)
+		if t.masterCheck == nil { // each shard recovers by itself
+			return nil
 		}
-		conns, err := t.poolFor(ctx, "0")
-		if err == nil {
-			conns.dropIdle(ctx, limit)
-		}
-		return err
-	})
-	t.droppedIdle = t.droppedIdle || ctx.Err() == nil // a large pool may take several attempts
+	}
+	conns, err := runProbe(t.ctx, t.probes, func(ctx context.Context) (pool, error) { return t.poolFor(ctx, "") })
+	if err == nil {
+		err = conns.restore(t.ctx, t.probes, t.NoteReply)
+	}
+	if errors.Is(err, errDemoted) || errors.Is(err, errNoMaster) {
+		return nil // the handshake tells more
+	}
+	return err
 }
 
 // verifiedMasters holds the last [link.BalancerCheck.Verified] of each client, because some programs
@@ -138,7 +96,7 @@ func (t *Transport) identify(ctx context.Context) (link.Server, error) {
 	if err != nil {
 		return link.Server{}, err
 	}
-	t.supervisor.NoteReply()
+	t.NoteReply()
 	return server, t.balancer.Run(ctx, &server, time.Since(start), func(ctx context.Context) link.Witnesses {
 		masters := make(link.Witnesses, witnesses)
 		for range witnesses {

@@ -23,14 +23,14 @@ func whenPoolHasRoom(ctx context.Context, send func() (busy bool)) {
 	}
 }
 
-// execOnce sends commands on one pipeline connection, without the client's retries and backoff.
-func execOnce(ctx context.Context, via redis.Cmdable, commands ...[]string) error {
+// execOnce sends a command on one pipeline connection, without the client's retries and backoff.
+func execOnce(ctx context.Context, via redis.Cmdable, args []string) ([]link.Reply, error) {
+	cmd := &onceCmd{Cmd: redis.NewCmd(ctx, appendAny(nil, args)...)}
 	pipe := via.Pipeline()
-	for _, args := range commands {
-		_ = pipe.Process(ctx, &onceCmd{Cmd: redis.NewCmd(ctx, appendAny(nil, args)...)})
-	}
-	_, err := pipe.Exec(ctx)
-	return err
+	_ = pipe.Process(ctx, cmd)
+	_, execErr := pipe.Exec(ctx)
+	reply, err := replyOf(cmd.Cmd, execErr)
+	return []link.Reply{reply}, err
 }
 
 // execOn sends idempotent commands in one pipeline. The client may retry them.

@@ -27,9 +27,9 @@ const closeWait = 100 * time.Millisecond
 
 // A Transport implements [link.Transport].
 type Transport struct {
+	*link.Supervisor
 	cfg           link.Config
 	handler       link.Handler
-	supervisor    *link.Supervisor
 	ctx           context.Context       // canceled by Close
 	route         atomic.Pointer[route] // changes only if ownsClient is set
 	ownsClient    bool
@@ -39,13 +39,12 @@ type Transport struct {
 	calls         sync.WaitGroup // the goroutines that may block in the client
 
 	// Only the supervisor's goroutine uses these.
-	probes      probes
-	balancer    link.BalancerCheck
-	droppedIdle bool // since the last session that worked
+	probes    probes
+	balancer  link.BalancerCheck
+	attempted bool // to connect
 
 	mu            *link.Mutex // guards the fields below
 	current       *session    // nil while not connected
-	suspect       bool        // the connections to a single server have failed, and are not restored yet
 	shards        map[string]*shard
 	keys          map[string]keyState
 	abandoned     []*pipeline // overdue and still blocked in the client, oldest first
@@ -67,8 +66,8 @@ func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
 		shards:     make(map[string]*shard),
 		keys:       make(map[string]keyState),
 	}
-	t.supervisor = link.NewSupervisor(handler, mu, t.runSession)
-	t.ctx = t.supervisor.Context()
+	t.Supervisor = link.NewSupervisor(handler, mu, t.runSession)
+	t.ctx = t.Context()
 	t.probes = t.newProbes()
 	if t.ownsClient {
 		t.route.Store(t.newClusterRoute(cfg.ClusterSeeds...))
@@ -84,18 +83,15 @@ func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
 // It must be called before the first command.
 func (t *Transport) OnStandalone(handOver func()) { t.onStandalone = handOver }
 
-// Supervisor returns what keeps the transport connected.
-func (t *Transport) Supervisor() *link.Supervisor { return t.supervisor }
-
 // SendLocked implements [link.Transport].
 func (t *Transport) SendLocked(c link.Command, _ link.WriteMode) error {
 	if t.ctx.Err() != nil {
 		return link.ErrClosed
 	}
 	if t.current == nil {
-		return t.supervisor.HoldLocked(c)
+		return t.HoldLocked(c)
 	}
-	r := t.supervisor.RequestLocked(c)
+	r := t.RequestLocked(c)
 	return t.shardLocked(r.Key).enqueueLocked(c, &r)
 }
 
@@ -147,16 +143,13 @@ func (t *Transport) doubtLocked() link.Doubt {
 
 // StatusLocked implements [link.Transport].
 func (t *Transport) StatusLocked() link.Status {
-	closed := !t.ownsClient && errors.Is(t.supervisor.ErrLocked(), redis.ErrClosed)
+	closed := !t.ownsClient && errors.Is(t.ErrLocked(), redis.ErrClosed)
 	return link.Status{Connected: t.current != nil, Closed: closed}
 }
 
-// AnsweringLocked implements [link.Transport].
-func (t *Transport) AnsweringLocked() bool { return t.supervisor.AnsweringLocked() }
-
 // DropObsoleteLocked implements [link.Transport].
 func (t *Transport) DropObsoleteLocked() {
-	t.supervisor.DropObsoleteLocked()
+	t.Supervisor.DropObsoleteLocked()
 	for _, s := range t.shards {
 		s.dropObsoleteLocked()
 	}
@@ -214,11 +207,11 @@ func (t *Transport) flush() {
 // blocked on a silent server: it ends with the client's timeout, or when the client is closed.
 func (t *Transport) Close() {
 	t.flush()
-	t.supervisor.Stop()
+	t.Stop()
 	if t.ownsClient {
 		_ = t.route.Load().client.Close()
 	}
-	t.supervisor.Wait()
+	t.Wait()
 	returned := make(chan struct{})
 	go func() {
 		t.calls.Wait()

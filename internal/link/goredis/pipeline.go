@@ -190,6 +190,7 @@ func (t *Transport) turnedAway(c *onceCmd) bool {
 	if errors.Is(err, redis.ErrPoolExhausted) || errors.Is(err, redis.ErrPoolTimeout) {
 		return true
 	}
-	unexplained := ignoreReply(err) != nil && !neverSent(err) && !link.IsDisconnect(err) && !link.IsTimeout(err)
+	_, replied := errors.AsType[redis.Error](err)
+	unexplained := err != nil && !replied && !neverSent(err) && !link.IsDisconnect(err) && !link.IsTimeout(err)
 	return unexplained && !c.written.Load() && t.route.Load().hasLimiter()
 }

@@ -12,59 +12,65 @@ import (
 	"github.com/redlock-go/redlock/internal/link"
 )
 
-// A pool is a client's connections to one server. go-redis discards a connection only when a command on
-// it fails. With many bad ones, that takes longer than a renewed lock can wait, so the methods of a pool
-// send the commands that make go-redis discard them all.
+// A pool is a client's connections to one server. go-redis discards a connection when a write on it times
+// out, finds it closed, or is refused by a demoted master. With many such connections, that takes longer
+// than a renewed lock can wait, so restore sends a harmless write on all of them.
 type pool struct {
 	client redis.UniversalClient
 	calls  *sync.WaitGroup // runs the calls that may outlive a method
+	key    string          // that the server should serve
 }
 
-// minPingTimeout is the least time that an idle connection gets to show that it is alive.
-const minPingTimeout = 100 * time.Millisecond
+// minProbeTimeout is the least time that an idle connection gets to show that it is alive.
+const minProbeTimeout = 100 * time.Millisecond
 
-// pingNew connects to the server for a subscription, which is not part of the pool. It returns nil if
-// the server replies to the client's handshake.
-func (p pool) pingNew(ctx context.Context) error {
-	pubsub := p.within(ctx).Subscribe(ctx)
-	defer func() { _ = pubsub.Close() }()
-	return ignoreReply(pubsub.Ping(ctx))
-}
+var errDemoted = errors.New("the address leads to a replica")
 
-// awaitWrites returns nil when the server executes writes. If it is known to be reachable, a failed dial
-// is retried, because after several the pool repeats their error for a second without dialing.
-func (p pool) awaitWrites(ctx context.Context, reachable bool) error {
-	for {
-		// CLIENT PAUSE holds back every script. The last argument is for hooks that expect a key.
-		err := p.probe(ctx, "EVAL", "return 1", "0", "")
-		if !reachable || !link.IsDialError(err) || ctx.Err() != nil {
-			return err
-		}
-		link.Sleep(ctx, minPingTimeout, nil)
+// restore returns nil when a new connection leads to a master that executes writes, and the pool has no
+// bad ones. It calls replied in between. A server that is frozen or paused costs the application no connection.
+func (p pool) restore(ctx context.Context, probes probes, replied func()) error {
+	start := time.Now()
+	err := probes.run(ctx, func(ctx context.Context) error {
+		return p.verdict(execAside(ctx, p.client, [][]string{p.write()}))
+	})
+	_, isBare := p.client.(*redis.Client) // else that has used the pool
+	reachable := err == nil
+	switch {
+	case reachable:
+		replied()
+	case errors.Is(err, errDemoted), link.IsTimeout(err) && isBare, p.idle() == 0 && link.IsDialError(err):
+		return err
 	}
+	timeout := max(minProbeTimeout, min(2*time.Since(start), probes.timeout/4))
+	p.sweep(ctx, timeout)
+	// After several failed dials, the pool repeats their error for a second without dialing.
+	for reachable && p.idle() == 0 && time.Since(start) < probes.timeout && link.IsDialError(p.probe(ctx, 1, timeout)) {
+		link.Sleep(ctx, minProbeTimeout, nil)
+	}
+	return nil
 }
 
-// dropDead discards idle connections until one replies. Those that the server has closed fail at once.
-// A silent one, which a NAT has dropped, costs the whole timeout, so the rest are then tried together.
-func (p pool) dropDead(ctx context.Context, timeout time.Duration) {
+// sweep probes the idle connections until one is good. One that the server has closed fails at once. After any
+// other failure, the rest are probed together.
+func (p pool) sweep(ctx context.Context, timeout time.Duration) {
 	for range p.idle() {
-		switch err := p.pingIdle(ctx, 1, timeout); {
+		switch err := p.probe(ctx, 1, timeout); {
 		case err == nil:
 			return
 		case !link.IsDisconnect(err):
-			_ = p.pingIdle(ctx, p.idle(), timeout)
+			_ = p.probe(ctx, p.idle(), timeout)
 			return
 		}
 	}
 }
 
-// pingIdle pings on n connections at once, and returns the first error.
-func (p pool) pingIdle(ctx context.Context, n int, timeout time.Duration) (err error) {
+// probe sends the write on n connections at once, and returns the first error.
+func (p pool) probe(ctx context.Context, n int, timeout time.Duration) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	results := make(chan error, n)
 	for range n {
-		p.calls.Go(func() { results <- p.probe(ctx, "PING") })
+		p.calls.Go(func() { results <- p.verdict(execOnce(ctx, within(ctx, p.client), p.write())) })
 	}
 	overdue := time.After(2 * timeout) // the client may ignore the deadline
 	for range n {
@@ -78,17 +84,24 @@ func (p pool) pingIdle(ctx context.Context, n int, timeout time.Duration) (err e
 	return err
 }
 
-// dropIdle discards up to n idle connections, because they lead to the wrong server. It stops early
-// if the pool replaces them to keep its MinIdleConns.
-func (p pool) dropIdle(ctx context.Context, n int) {
-	for idle := p.idle(); n > 0 && idle > 0 && ctx.Err() == nil; n-- {
-		_ = execOnce(ctx, p.within(ctx), []string{"QUIT"}, []string{"PING"}) // the PING finds it closed
-		before := idle
-		idle = p.idle()
-		if idle >= before {
-			return
-		}
+// write returns a command that changes nothing. The server delays, redirects or refuses it like any write
+// before it finds the argument invalid.
+func (p pool) write() []string { return []string{"PEXPIRE", p.key, "redlock-probe"} }
+
+// verdict returns nil if the reply to the write has come from a master.
+func (p pool) verdict(replies []link.Reply, err error) error {
+	if _, refused := errors.AsType[redis.Error](err); refused {
+		return nil // the handshake reports it
 	}
+	if err != nil {
+		return err
+	}
+	client, isBare := p.client.(*redis.Client)
+	toItself := isBare && replies[0].HasCode("MOVED ") && parseRedirect(&replies[0], client).address == client.Options().Addr
+	if toItself || replies[0].HasCode("READONLY") {
+		return errDemoted
+	}
+	return nil
 }
 
 // idle returns the number of idle connections that a pipeline may get.
@@ -100,22 +113,12 @@ func (p pool) idle() int {
 	return int(stats.IdleConns)
 }
 
-// probe sends a command on one connection. It returns nil if the server replies, even with an error.
-func (p pool) probe(ctx context.Context, args ...string) error {
-	var err error
-	whenPoolHasRoom(ctx, func() bool {
-		err = execOnce(ctx, p.within(ctx), args)
-		return errors.Is(err, redis.ErrPoolExhausted)
-	})
-	return ignoreReply(err)
-}
-
 // within returns a client that gives up its connection at the deadline of ctx, which by default
 // go-redis ignores. That is not possible with a wrapper that hides its client.
-func (p pool) within(ctx context.Context) redis.UniversalClient {
-	client, isBare := p.client.(*redis.Client)
+func within(ctx context.Context, via redis.UniversalClient) redis.UniversalClient {
+	client, isBare := via.(*redis.Client)
 	if !isBare || link.SetsNoDeadlines(client) {
-		return p.client
+		return via
 	}
 	return client.WithTimeout(timeLeft(ctx))
 }
@@ -124,11 +127,4 @@ func (p pool) within(ctx context.Context) redis.UniversalClient {
 func timeLeft(ctx context.Context) time.Duration {
 	deadline, _ := ctx.Deadline()
 	return max(time.Until(deadline), time.Millisecond)
-}
-
-func ignoreReply(err error) error {
-	if _, replied := errors.AsType[redis.Error](err); replied {
-		return nil
-	}
-	return err
 }

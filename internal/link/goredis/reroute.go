@@ -18,20 +18,15 @@ const (
 // rerouteInterval limits how often a shard looks for the master of a key.
 const rerouteInterval = 2 * link.Tick
 
-// A rerouting is a shard's search for the master of a key. The transport's mutex guards it.
-type rerouting struct {
-	startedAt time.Time
-	running   chan struct{} // closed when the search ends; nil if there is none
-}
-
 // rerouteLocked starts to look for the master of key, unless that is being done or has just been.
 func (s *shard) rerouteLocked(key string, why symptom) {
 	t, session := s.transport, s.transport.current
-	due := s.rerouting.running == nil && time.Since(s.rerouting.startedAt) >= rerouteInterval
+	due := !s.rerouting && time.Since(s.reroutedAt) >= rerouteInterval
 	if !due || t.route.Load().cluster == nil || t.ctx.Err() != nil {
 		return
 	}
-	s.rerouting = rerouting{time.Now(), make(chan struct{})}
+	s.rerouting = true
+	s.reroutedAt = time.Now()
 	t.calls.Go(func() {
 		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.ConnectTimeout)
 		defer cancel()
@@ -42,19 +37,18 @@ func (s *shard) rerouteLocked(key string, why symptom) {
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		close(s.rerouting.running)
-		s.rerouting.running = nil
+		s.rerouting = false
 		s.requeueLocked()
 	})
 }
 
 // reloadClient has the user's cluster client reload its slot map, as its own commands would. If the key's
-// master still refuses the key, its name may have moved, so the next command gets a new connection.
+// master still refuses the key, its name may have moved.
 func (t *Transport) reloadClient(ctx context.Context, key string, why symptom) {
 	r := t.route.Load()
 	r.reloadSlots(ctx)
 	if conns, err := t.poolFor(ctx, key); why == refused && err == nil && t.refuses(ctx, r, key) {
-		conns.dropIdle(ctx, maxPipelines)
+		_ = conns.restore(ctx, t.newProbes(), func() {})
 	}
 }
 
@@ -65,6 +59,6 @@ func (t *Transport) refuses(ctx context.Context, r *route, key string) bool {
 		return true
 	}
 	// A demoted master answers EXISTS on the connection of a ReadOnly client.
-	replies, err := execOn(ctx, pool{master, &t.calls}.within(ctx), []string{"EXISTS", key}, link.InfoReplicationCommand)
+	replies, err := execOn(ctx, within(ctx, master), []string{"EXISTS", key}, link.InfoReplicationCommand)
 	return err != nil || replies[0].NeedsReconnect() || replies[1].IsFromReplica()
 }

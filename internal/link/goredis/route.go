@@ -1,6 +1,7 @@
 package goredis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -82,14 +83,15 @@ func (r *route) addressFor(ctx context.Context, key string) string {
 // poolFor returns the connections that serve key.
 func (t *Transport) poolFor(ctx context.Context, key string) (pool, error) {
 	r := t.route.Load()
+	key = cmp.Or(key, t.cfg.KeyPrefix+"ping")
 	switch {
 	case r.single != nil:
-		return pool{r.single, &t.calls}, nil
+		return pool{r.single, &t.calls, key}, nil
 	case r.cluster == nil:
-		return pool{r.client, &t.calls}, nil
+		return pool{r.client, &t.calls, key}, nil
 	}
 	if master := r.masterFor(ctx, key); master != nil {
-		return pool{master, &t.calls}, nil
+		return pool{master, &t.calls, key}, nil
 	}
 	return pool{}, errNoMaster
 }

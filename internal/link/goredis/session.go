@@ -39,7 +39,7 @@ func (t *Transport) runSession() (worked bool, err error) {
 	s.ctx, s.end = context.WithCancelCause(t.ctx)
 	t.mu.Lock()
 	t.current = s
-	t.supervisor.ResumeLocked(t)
+	t.ResumeLocked(t)
 	t.mu.Unlock()
 	t.handler.Up()
 
@@ -47,7 +47,6 @@ func (t *Transport) runSession() (worked bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.endSessionLocked(s, link.ErrServerChanged)
-	t.droppedIdle = t.droppedIdle && !s.worked
 	return s.worked, context.Cause(s.ctx)
 }
 
@@ -96,7 +95,7 @@ func (t *Transport) endSessionLocked(s *session, cause error) {
 	t.current = nil
 	s.end(cause)
 	for _, shard := range t.shards {
-		t.supervisor.TakeBackLocked(shard.drainLocked())
+		t.TakeBackLocked(shard.drainLocked())
 		shard.abandonLocked(slices.Clone(shard.inFlight), context.Cause(s.ctx))
 	}
 }

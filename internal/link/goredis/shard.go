@@ -40,10 +40,11 @@ type shard struct {
 	idleTicks int // since the last command
 
 	// These are for the master of a cluster; see recover.go.
-	down      bool   // it is being probed, and gets no commands
-	failedKey string // of the last pipeline that failed
-	outage    *link.Outage
-	rerouting rerouting
+	down       bool   // it is being probed, and gets no commands
+	failedKey  string // of the last pipeline that failed
+	outage     *link.Outage
+	rerouting  bool // the master of a key is being looked up
+	reroutedAt time.Time
 }
 
 type queuedCommand struct {
@@ -191,7 +192,7 @@ func (s *shard) takeLocked(pl *pipeline, c queuedCommand) bool {
 	if inOtherPipeline || len(pl.commands) == maxPipelineLength {
 		return false
 	}
-	r := t.supervisor.RequestLocked(c.command)
+	r := t.RequestLocked(c.command)
 	if r.Stale() {
 		s.dropLocked(c)
 		return true
@@ -210,7 +211,7 @@ func (s *shard) dropLocked(c queuedCommand) {
 
 func (s *shard) dropObsoleteLocked() {
 	s.queue = slices.DeleteFunc(s.queue, func(c queuedCommand) bool {
-		obsolete := s.transport.supervisor.RequestLocked(c.command).Obsolete
+		obsolete := s.transport.RequestLocked(c.command).Obsolete
 		if obsolete {
 			s.dropLocked(c)
 		}

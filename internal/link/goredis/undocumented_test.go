@@ -44,6 +44,13 @@ func newClient(t *testing.T, network *fakeredis.Net, options redis.Options) *red
 	return client
 }
 
+// mustPipeline sends a command on a connection for pipelines.
+func mustPipeline(t *testing.T, client redis.Cmdable, args ...string) {
+	t.Helper()
+	_, err := execOnce(t.Context(), client, args)
+	require.NoError(t, err)
+}
+
 // A failover client is recognized, and queryMaster moves it to the master that its Sentinel reports.
 func TestUndocumented_FailoverClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -69,10 +76,10 @@ func TestUndocumented_FailoverClient(t *testing.T) {
 		require.Equal(t, "isFailoverClient of a failover client", isFailoverClient(client), true)
 		require.Equal(t, "isFailoverClient of another", isFailoverClient(newClient(t, network, redis.Options{})), false)
 
-		require.NoError(t, execOnce(t.Context(), client, []string{"SET", "before", "1"}))
+		mustPipeline(t, client, "SET", "before", "1")
 		master.Store("10.0.0.2")
 		require.NoError(t, queryMaster(t.Context(), client))
-		require.NoError(t, execOnce(t.Context(), client, []string{"SET", "after", "1"}))
+		mustPipeline(t, client, "SET", "after", "1")
 		require.Equal(t, "keys on the new master", fmt.Sprint(promoted.Keys()), "[after]")
 	})
 }
@@ -106,7 +113,7 @@ func TestUndocumented_ExecAside(t *testing.T) {
 		}})
 		dials := new(dialCounter)
 		client.AddHook(dials)
-		require.NoError(t, execOnce(t.Context(), client, []string{"PING"}))
+		mustPipeline(t, client, "PING")
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -162,7 +169,7 @@ func TestUndocumented_StaleError(t *testing.T) {
 			})
 			defer faketime.Sleep(10 * time.Second) // go-redis does not wait for its reloads
 			defer client.Close()
-			require.NoError(t, execOnce(t.Context(), client, []string{"SET", "{a}warm", "1"}))
+			mustPipeline(t, client, "SET", "{a}warm", "1")
 			cluster.Migrate("{a}", target).Finish()
 			target.Master().OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 				if c.Name == "EVAL" && !lost {
