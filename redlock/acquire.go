@@ -242,7 +242,7 @@ func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Tim
 	if !t.won() && !t.complete() && isSplitVote(a.last.votes()) {
 		// The votes that are about to arrive show whether there is a holder or a split vote.
 		roundTrip := max(time.Since(start), minRoundTrip)
-		a.m.quorum.sleep(ctx, min(roundTrip, timeout.straggler), a.last.reached(tally.complete))
+		a.m.quorum.sleep(ctx, min(roundTrip, timeout.straggler), a.last.reached(tally.complete, make(chan struct{}, 1)))
 		t = a.last.count()
 	}
 	if t.won() && before(time.Now(), l.Until()) {

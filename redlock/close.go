@@ -100,7 +100,7 @@ func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
 		sent++
 		if sent%closeChunk == 0 {
 			select {
-			case <-r.reached(tally.complete):
+			case <-r.reached(tally.complete, make(chan struct{}, 1)):
 			case <-time.After(m.cfg.timeouts(l.lease.ttl).straggler):
 			case <-ctx.Done():
 			}

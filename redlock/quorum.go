@@ -18,7 +18,7 @@ type quorum struct {
 	nodes []*node.Node
 	ctx   context.Context // canceled when the manager closes, which interrupts all waits
 
-	timers *sync.Pool // of stopped *time.Timer; a pointer, because the runtime keeps a used pool alive
+	alarms *sync.Pool // a pointer, because the runtime keeps a used pool alive
 
 	reconnector reconnector
 
@@ -28,7 +28,7 @@ type quorum struct {
 
 func newQuorum(ctx context.Context, nodes []*node.Node, tasks *errgroup.Group, reconnectTimeout time.Duration) *quorum {
 	q := &quorum{nodes: nodes, ctx: ctx, newCalls: make(limiter, maxRounds), holderCalls: make(limiter, maxRounds)}
-	q.timers = new(sync.Pool)
+	q.alarms = new(sync.Pool)
 	q.reconnector = reconnector{quorum: q, tasks: tasks, timeout: reconnectTimeout}
 	return q
 }

@@ -2,9 +2,7 @@ package redlock
 
 import (
 	"cmp"
-	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -128,95 +126,14 @@ func (r *round) when(until func(tally) bool, then func()) {
 	r.unlockAndSignal()
 }
 
-// reached returns a channel that gets a value once the condition holds. It replaces an earlier condition.
-func (r *round) reached(until func(tally) bool) <-chan struct{} {
-	wake := make(chan struct{}, 1)
+// reached sends one value on wake, which must have room, once the condition holds. It replaces an
+// earlier condition, and returns wake.
+func (r *round) reached(until func(tally) bool, wake chan struct{}) <-chan struct{} {
 	r.mu.Lock()
 	r.until = until
 	r.wake = wake
 	r.unlockAndSignal()
 	return wake
-}
-
-// wait blocks until the condition holds, and returns the tally. Nodes that do not reply in time
-// fail. It returns early if ctx is done or the manager closes.
-func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
-	decided := tally.decided
-	if t.hasty {
-		decided = tally.reachKnown
-	}
-	if r.overdue(ctx, t.majority, decided) {
-		r.timeOut(t.majority)
-	}
-	if count := r.count(); until(count) {
-		return count
-	}
-	timeout := t.straggler
-	if left := t.majority - time.Since(r.start); left > 0 { // else the process was paused
-		timeout = min(timeout, left)
-	}
-	if r.overdue(ctx, timeout, until) {
-		r.timeOut(t.straggler)
-	}
-	if canceled := !until(r.count()) && !r.hasTimedOut(); canceled && t.outlastCancel {
-		left := max(maxStragglerWait-time.Since(r.start), minRoundTrip)
-		if r.overdue(despiteClose(context.Background()), min(left, t.majority), until) {
-			r.timeOut(time.Since(r.start).Round(time.Millisecond))
-		}
-	}
-	return r.count()
-}
-
-const (
-	pauseThreshold = 5 * time.Millisecond // a timer that is later than this indicates a pause
-	maxPauses      = 3                    // that are excused in one wait
-)
-
-// overdue sleeps until the condition holds, and reports whether d has passed first. It does not count time in
-// which this process was paused, for example by CPU throttling. After a pause, the timer and the replies
-// are both ready, and the replies must win.
-func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) bool) bool {
-	wake := r.reached(until)
-	for pauses, start := 0, time.Now(); r.quorum.sleep(ctx, d, wake); pauses++ {
-		late := time.Since(start) - max(d, 0)
-		if late < pauseThreshold || pauses == maxPauses {
-			return true
-		}
-		d = min(d, max(late, minStragglerWait))
-		start = time.Now()
-	}
-	return false
-}
-
-// timeOut fails the nodes that have not voted. It spares one that would decide the round and is just
-// coming back, because nothing may be concluded from its silence.
-func (r *round) timeOut(after time.Duration) {
-	failures := make(votes, len(r.quorum.nodes))
-	divided := r.count().divided()
-	for i, n := range r.quorum.nodes {
-		if divided && n.Answering() {
-			continue
-		}
-		missing := "no reply"
-		if !n.Connected() {
-			missing = "no connection"
-		}
-		failures[i] = &node.Result{Vote: node.Failed, Err: fmt.Errorf("%s within %v", missing, after), Unreachable: true}
-	}
-	r.mu.Lock()
-	r.timedOut = true
-	for i, failure := range failures {
-		if failure != nil {
-			r.countLocked(i, failure)
-		}
-	}
-	r.unlockAndSignal()
-}
-
-func (r *round) hasTimedOut() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.timedOut
 }
 
 // observe calls f with each node's result: at once for those that have arrived, and later for the others.

@@ -19,13 +19,7 @@ func (q *quorum) sleep(ctx context.Context, d time.Duration, wake <-chan struct{
 	if ctx.Value(despiteCloseKey{}) != nil {
 		closing = nil
 	}
-	timer, pooled := q.timers.Get().(*time.Timer)
-	if pooled {
-		timer.Reset(d)
-	} else {
-		timer = time.NewTimer(d)
-	}
-	defer q.timers.Put(timer)
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:

@@ -26,6 +26,7 @@ func BenchmarkPreviousRelease(b *testing.B) {
 	}{
 		{"1 caller", 5, nil},
 		{"64 callers", 5, []string{"-callers=64"}},
+		{"1 caller on a client", 1, []string{"-clients"}},
 		{"64 callers on a client", 1, []string{"-callers=64", "-clients"}},
 		{"8 contending managers", 5, []string{"-callers=8", "-contended"}},
 	} {

@@ -1,0 +1,122 @@
+package redlock
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/node"
+)
+
+// wait blocks until the condition holds, and returns the tally. Nodes that do not reply in time
+// fail. It returns early if ctx is done or the manager closes.
+func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
+	decided := tally.decided
+	if t.hasty {
+		decided = tally.reachKnown
+	}
+	if r.overdue(ctx, t.majority, decided) {
+		r.timeOut(t.majority)
+	}
+	if count := r.count(); until(count) {
+		return count
+	}
+	timeout := t.straggler
+	if left := t.majority - time.Since(r.start); left > 0 { // else the process was paused
+		timeout = min(timeout, left)
+	}
+	if r.overdue(ctx, timeout, until) {
+		r.timeOut(t.straggler)
+	}
+	if canceled := !until(r.count()) && !r.hasTimedOut(); canceled && t.outlastCancel {
+		left := max(maxStragglerWait-time.Since(r.start), minRoundTrip)
+		if r.overdue(despiteClose(context.Background()), min(left, t.majority), until) {
+			r.timeOut(time.Since(r.start).Round(time.Millisecond))
+		}
+	}
+	return r.count()
+}
+
+const (
+	pauseThreshold = 5 * time.Millisecond // a timer that is later than this indicates a pause
+	maxPauses      = 3                    // that are excused in one wait
+)
+
+// overdue sleeps until the condition holds, and reports whether d has passed first. It does not count time in
+// which this process was paused, for example by CPU throttling. After a pause, the timer and the replies
+// are both ready, and the replies must win.
+func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) bool) bool {
+	a := r.quorum.getAlarm()
+	wake := r.reached(until, a.wake)
+	if d >= 2*alarmTime { // leaves time for the replies after a pause
+		select {
+		case <-wake:
+			r.quorum.alarms.Put(a) // one that was not woken may still be, and must not be used again
+			return false
+		case <-a.rings.Done():
+		case <-ctx.Done():
+		}
+		d -= min(time.Since(r.start), alarmTime) // any more was a pause of this process
+	}
+	a.stop()
+	for pauses, start := 0, time.Now(); r.quorum.sleep(ctx, d, wake); pauses++ {
+		late := time.Since(start) - max(d, 0)
+		if late < pauseThreshold || pauses == maxPauses {
+			return true
+		}
+		d = min(d, max(late, minStragglerWait))
+		start = time.Now()
+	}
+	return false
+}
+
+// timeOut fails the nodes that have not voted. It spares one that would decide the round and is just
+// coming back, because nothing may be concluded from its silence.
+func (r *round) timeOut(after time.Duration) {
+	failures := make(votes, len(r.quorum.nodes))
+	divided := r.count().divided()
+	for i, n := range r.quorum.nodes {
+		if divided && n.Answering() {
+			continue
+		}
+		missing := "no reply"
+		if !n.Connected() {
+			missing = "no connection"
+		}
+		failures[i] = &node.Result{Vote: node.Failed, Err: fmt.Errorf("%s within %v", missing, after), Unreachable: true}
+	}
+	r.mu.Lock()
+	r.timedOut = true
+	for i, failure := range failures {
+		if failure != nil {
+			r.countLocked(i, failure)
+		}
+	}
+	r.unlockAndSignal()
+}
+
+func (r *round) hasTimedOut() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.timedOut
+}
+
+// alarmTime is the longest time until an alarm rings. Most rounds are decided sooner.
+const alarmTime = 100 * time.Millisecond
+
+// An alarm is a cheap way to begin a wait. It stays set from one use to the next, so a call that gets
+// prompt replies sets no timer. That gains many concurrent callers a twentieth of their throughput.
+type alarm struct {
+	wake  chan struct{}   // capacity 1
+	rings context.Context // ends within alarmTime, or when the manager closes
+	stop  context.CancelFunc
+}
+
+func (q *quorum) getAlarm() *alarm {
+	a, pooled := q.alarms.Get().(*alarm)
+	if !pooled || a.rings.Err() != nil {
+		a = &alarm{wake: make(chan struct{}, 1)}
+		a.rings, a.stop = context.WithTimeout(q.ctx, alarmTime)
+	}
+	return a
+}
