@@ -129,7 +129,7 @@ func (a *acquisition) attemptAndRecover(ctx context.Context) (*Lock, error) {
 	}
 	first := a.last
 	won := first.count().won()
-	retry := won && a.m.cfg.NodeTimeout == 0 && ctx.Err() == nil || a.m.quorum.reconnector.shouldRetry(ctx, first)
+	retry := won && a.m.cfg.NodeTimeout == 0 && ctx.Err() == nil || first.shouldRetry(ctx)
 	a.inDoubt = a.inDoubt || first.inDoubt()
 	if retry {
 		lock, err := a.attempt(ctx)

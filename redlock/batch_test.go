@@ -167,10 +167,13 @@ func TestBatch_KeyOrder(t *testing.T) {
 	})
 }
 
-// A batch that fails leaves no key.
+// A batch that fails leaves no key. One that is refused is sent again as single releases.
 func TestBatch_Failure(t *testing.T) {
 	t.Parallel()
-	for _, reply := range []string{"-BUSY with a script\r\n", ":1\r\n", "$1\r\n1\r\n", "?"} {
+	for reply, want := range map[string]error{
+		"-BUSY with a script\r\n": nil,
+		":1\r\n":                  redlock.ErrNoQuorum, "$1\r\n1\r\n": redlock.ErrNoQuorum, "?": redlock.ErrNoQuorum,
+	} {
 		withBatches(t, nil, func(t *testing.T, r *batchRig) {
 			locks := r.lockMany()
 			r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -181,14 +184,14 @@ func TestBatch_Failure(t *testing.T) {
 			})
 			err := r.unlockAtOnce(locks)[0]
 			faketime.Advance(5 * time.Second)
-			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, redlock.ErrNoQuorum) {
-				t.Errorf("reply %q: Unlock = %v and the keys are %q, want ErrNoQuorum and none", reply, err, left)
+			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, want) {
+				t.Errorf("reply %q: Unlock = %v and the keys are %q, want %v and none", reply, err, left, want)
 			}
 		})
 	}
 }
 
-// A server that may be a sharding proxy receives no batch.
+// A server that may be a sharding proxy receives no batch, or none after it has refused one.
 func TestBatch_NotThroughProxy(t *testing.T) {
 	t.Parallel()
 	for _, prepare := range []func(*fakeredis.Node){
@@ -214,7 +217,7 @@ func TestBatch_AfterScriptFlush(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		r.nodes[0].ScriptFlush()
-		for range 3 { // the batch that fails, the trial, and a batch again
+		for range 2 { // the batch that fails, and a batch again
 			require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		}
 		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {

@@ -36,10 +36,8 @@ func (c *chosenToken) release(ctx context.Context) error {
 	} else {
 		r = c.releaseAndRecover(ctx)
 	}
-	if !c.sent {
-		c.sent = true
-		c.m.sweeper.add(c)
-	}
+	c.sent = true
+	c.m.sweeper.add(c)
 	return c.m.concludeRelease(ctx, c.lock, r)
 }
 
@@ -47,7 +45,7 @@ func (c *chosenToken) release(ctx context.Context) error {
 func (c *chosenToken) releaseAndRecover(ctx context.Context) *round {
 	r := c.releaseRound(ctx)
 	switch {
-	case !c.m.quorum.reconnector.shouldRetry(ctx, r):
+	case !r.shouldRetry(ctx):
 		return r
 	case r.inDoubt(): // if it has executed, the token's next user may have a key that a second one would delete
 		return c.verifyRelease(ctx, r)

@@ -43,7 +43,7 @@ func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
 	}
 	current := c.retirement
 	retired := c.retire(ctx)
-	if m.quorum.reconnector.shouldRetry(ctx, retired) {
+	if retired.shouldRetry(ctx) {
 		retired = c.retire(ctx)
 	}
 	if t := retired.count(); !t.majorityReplied() && !t.rejected() {
@@ -107,7 +107,7 @@ func (c *chosenToken) releaseHeir(ctx context.Context) *round {
 	m, l := c.m, c.lock
 	heir := c.reclaimHeir()
 	released := m.releaseAndWait(ctx, l, node.Release(heir), tally.decided)
-	if m.quorum.reconnector.shouldRetry(ctx, released) {
+	if released.shouldRetry(ctx) {
 		return m.quorum.run(ctx, m.quorum.holderCalls, node.Release(heir), m.cfg.timeouts(l.lease.ttl), tally.decided)
 	}
 	return released

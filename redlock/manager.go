@@ -87,7 +87,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.events = &eventQueue{tasks: &m.tasks}
 	m.scheduler = newScheduler(func(l *Lock) { l.m.onDue(l) }) // its timer must not keep an idle manager alive
-	m.quorum = newQuorum(m.ctx, m.newNodes(), &m.tasks, cfg.reconnectTimeout())
+	m.quorum = newQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
 	m.waiters = m.newRoom()
 	m.sweeper = newSweeper(m)
 	m.finalizer = &finalizer{nodes: m.quorum.nodes, scheduler: m.scheduler}

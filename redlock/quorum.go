@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-multierror"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/wait"
@@ -20,16 +19,16 @@ type quorum struct {
 
 	alarms *sync.Pool // a pointer, because the runtime keeps a used pool alive
 
-	reconnector reconnector
+	reconnectTimeout time.Duration // the longest time that a node needs to connect; 0 disables retries
 
 	// Calls on held locks have their own limiter, so that a burst of acquires cannot starve them.
 	newCalls, holderCalls limiter
 }
 
-func newQuorum(ctx context.Context, nodes []*node.Node, tasks *errgroup.Group, reconnectTimeout time.Duration) *quorum {
+func newQuorum(ctx context.Context, nodes []*node.Node, reconnectTimeout time.Duration) *quorum {
 	q := &quorum{nodes: nodes, ctx: ctx, newCalls: make(limiter, maxRounds), holderCalls: make(limiter, maxRounds)}
 	q.alarms = new(sync.Pool)
-	q.reconnector = reconnector{quorum: q, tasks: tasks, timeout: reconnectTimeout}
+	q.reconnectTimeout = reconnectTimeout
 	return q
 }
 
@@ -66,7 +65,7 @@ func (q *quorum) run(ctx context.Context, room limiter, op node.Op, t timeouts, 
 		r := q.send(op)
 		r.wait(ctx, t, until)
 		room.leave()
-		if retried || !q.reconnector.shouldRetry(ctx, r) {
+		if retried || !r.shouldRetry(ctx) {
 			return r
 		}
 	}

@@ -48,7 +48,7 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 		return l.chosen.release(ctx)
 	}
 	r := m.releaseRound(ctx, l)
-	if m.quorum.reconnector.shouldRetry(ctx, r) {
+	if r.shouldRetry(ctx) {
 		r = m.releaseRound(ctx, l)
 	}
 	return m.concludeRelease(ctx, l, r)

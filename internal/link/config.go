@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -35,6 +36,10 @@ type Config struct {
 	ConnectTimeout time.Duration // for dial, TLS, handshake and barrier together
 	ReplyTimeout   time.Duration // a connection that owes a reply and is silent for this long is dead
 	LookupWait     time.Duration // how long commands may wait for a failover client to look up its master
+
+	// HandOver, if set, is called when an Address turns out to be a member of a cluster, or ClusterSeeds not
+	// to be. It passes the commands to a transport of the other kind.
+	HandOver func()
 
 	// Watchful reports whether a restart of the server must be noticed while no commands are sent. It may
 	// be nil, and must not block. Only a client's pool needs it, because that hides the loss of a connection.
@@ -71,6 +76,59 @@ func (cfg *Config) WaitError(r *Reply) error {
 		return ErrProtocol
 	case r.N < int64(cfg.Replicas):
 		return fmt.Errorf("the replicas did not acknowledge the write in time (%d of %d)", r.N, cfg.Replicas)
+	}
+	return nil
+}
+
+// Dial opens a socket within ConnectTimeout, and performs the TLS handshake if TLS is configured.
+func (cfg *Config) Dial(ctx context.Context, address, tlsHost string) (net.Conn, error) {
+	dialer := cfg.Dialer
+	if dialer == nil {
+		dialer = new(net.Dialer).DialContext
+	}
+	dialing, cancel := context.WithTimeout(ctx, cfg.ConnectTimeout)
+	defer cancel()
+	socket, err := dialer(dialing, cfg.Network, address)
+	if err == nil && socket == nil {
+		err = errors.New("the Dialer returned no connection")
+	}
+	if err != nil {
+		return nil, asDialError(err)
+	}
+	config := cfg.TLS(tlsHost)
+	if config == nil {
+		return socket, nil
+	}
+	secure := tls.Client(socket, config)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		_ = socket.Close()
+		return nil, fmt.Errorf("%w: %w", errTLSHandshake, err)
+	}
+	return secure, nil
+}
+
+// HostOf returns the host in an address, or "".
+func HostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+// Login returns what to authenticate with. An empty password means no authentication.
+func (cfg *Config) Login(ctx context.Context) (username, password string, err error) {
+	username, password, err = cfg.Credentials(ctx)
+	if err != nil {
+		return "", "", asDialError(&net.OpError{Op: "Credentials", Err: Sanitize(err)})
+	}
+	if username != "" && password == "" {
+		password = "none" // AUTH needs a password, and a nopass user accepts any
+	}
+	return username, password, nil
+}
+
+// SetClientName is the OnConnect function of the go-redis clients that a transport creates.
+func (cfg *Config) SetClientName(ctx context.Context, c *redis.Conn) error {
+	if cfg.ClientName != "" {
+		_ = c.ClientSetName(ctx, cfg.ClientName).Err() // an ACL may deny it, which does no harm
 	}
 	return nil
 }

@@ -16,19 +16,11 @@ const (
 // A batcher collects the releases that would go out in the same write anyway, so that one script
 // performs them all. Starting a script is most of what a release costs the server.
 type batcher struct {
-	calls   []*Call
-	hashes  []uint64 // of their keys
-	support batchSupport
+	calls     []*Call
+	hashes    []uint64 // of their keys
+	forgotten bool     // the server has lost the script
+	enabled   bool     // the server may accept a script with several keys; a sharded one does not
 }
-
-// batchSupport says whether the server accepts a script with several keys. A sharded one does not.
-type batchSupport uint8
-
-const (
-	batchesOff batchSupport = iota
-	batchesUntested
-	batchesOn
-)
 
 // conflicts reports whether op may concern the key of a waiting release, which it must not overtake.
 func (b *batcher) conflicts(op *Op) bool { return slices.Contains(b.hashes, op.hash) }
@@ -36,7 +28,7 @@ func (b *batcher) conflicts(op *Op) bool { return slices.Contains(b.hashes, op.h
 // addToBatchLocked holds c back until the next write, and reports whether it did.
 func (n *Node) addToBatchLocked(c *Call) bool {
 	b := &n.batcher
-	if !c.Op.Batchable || b.support == batchesOff || !n.transport.StatusLocked().WillWrite {
+	if !c.Op.Batchable || !b.enabled || !n.transport.StatusLocked().WillWrite {
 		return false
 	}
 	b.calls = append(b.calls, c)
@@ -54,14 +46,8 @@ func (n *Node) flushBatchLocked() {
 	b.calls = slices.Delete(b.calls, 0, len(calls))
 	b.hashes = b.hashes[:0]
 	if len(calls) >= minBatch {
-		switch b.support {
-		case batchesOn:
-			n.transmitLocked(&batch{n, calls}, link.Background)
-			return
-		case batchesUntested:
-			b.support = batchesOff
-			n.transmitLocked(batchProbe{node: n}, link.Background)
-		}
+		n.transmitLocked(&batch{n, calls}, link.Background)
+		return
 	}
 	for _, c := range calls {
 		n.transmitLocked((*command)(c), link.Background)
@@ -82,7 +68,7 @@ func (b *batch) Request(buf []string) link.Request {
 	for _, c := range b.calls {
 		buf = append(buf, c.Op.token)
 	}
-	return link.Request{Script: batchScript, Args: append(buf, b.node.layout.db)}
+	return link.Request{Script: batchScript, Args: append(buf, b.node.layout.db), SendSource: b.node.batcher.forgotten}
 }
 
 // Done gives each release its digit of the reply, or the failure of the whole batch.
@@ -90,14 +76,16 @@ func (b *batch) Done(r *link.Result) (plausible bool) {
 	digits := r.Reply.Text
 	onlyDigits := len(bytes.Trim(digits, "0123456789")) == 0
 	succeeded := r.Reply.Kind == link.KindString && len(digits) == len(b.calls) && onlyDigits
-	plausible = succeeded || r.Err != nil || r.Reply.Kind == link.KindError
+	plausible = succeeded || r.Err != nil
 	part := *r
 	if !plausible {
 		part = link.Result{Err: link.ErrProtocol, Unknown: true}
 	}
-	if !succeeded && b.node.batcher.support == batchesOn {
-		b.node.batcher.support = batchesUntested // the probe also reloads the script
+	if r.Reply.Kind == link.KindError {
+		b.resendLocked(r)
+		return true
 	}
+	b.node.batcher.forgotten = false
 	for i, c := range b.calls {
 		if succeeded {
 			part.Reply = link.Reply{Kind: link.KindInteger, N: int64(digits[i] - '0')}
@@ -107,28 +95,14 @@ func (b *batch) Done(r *link.Result) (plausible bool) {
 	return plausible
 }
 
-// batchProbe tests for batch support with two keys and a token that no lock has.
-type batchProbe struct {
-	node       *Node
-	sendSource bool
-}
-
-func (p batchProbe) Request(buf []string) link.Request {
-	prefix := p.node.cfg.KeyPrefix
-	token := NewToken(new("trial")).Text()
-	args := append(buf, "2", prefix+"a", prefix+"b", token, token, "0")
-	return link.Request{Script: batchScript, Args: args, SendSource: p.sendSource}
-}
-
-func (p batchProbe) Done(r *link.Result) (plausible bool) {
-	switch {
-	case r.Reply.HasCode("NOSCRIPT") && !p.sendSource:
-		p.node.transmitLocked(batchProbe{node: p.node, sendSource: true}, link.Background)
-	case r.Err != nil || r.Reply.Kind == link.KindError:
-	case string(r.Reply.Text) == "00":
-		p.node.batcher.support = batchesOn
-	default:
-		return false
+// resendLocked repeats the releases of a batch that the server has refused, which has changed nothing.
+func (b *batch) resendLocked(refusal *link.Result) {
+	n := b.node
+	n.batcher.forgotten = refusal.Reply.HasCode("NOSCRIPT")
+	n.batcher.enabled = refusal.Reply.HasCode("NOSCRIPT", "BUSY") // else it stays off until the next connection
+	for _, c := range b.calls {
+		if !(*command)(c).resendWithSourceLocked() {
+			(*command)(c).Done(refusal)
+		}
 	}
-	return true
 }

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
 )
 
 const (
@@ -152,7 +154,8 @@ func (n *Node) Drain(ctx context.Context) (clean bool) {
 	n.transport.DropObsoleteLocked()
 	n.mu.Unlock()
 	for n.cleanUp() {
-		if !sleep(ctx, drainInterval) {
+		link.Sleep(ctx, drainInterval, nil)
+		if ctx.Err() != nil {
 			return false
 		}
 	}
@@ -163,7 +166,8 @@ func (n *Node) Drain(ctx context.Context) (clean bool) {
 		if len(n.abandoned()) == 0 {
 			return true
 		}
-		if !sleep(ctx, minRetryDelay) {
+		link.Sleep(ctx, minRetryDelay, nil)
+		if ctx.Err() != nil {
 			return false
 		}
 	}
@@ -199,13 +203,3 @@ func (n *Node) anyExists(ctx context.Context, entries []*Entry) bool {
 type resultChan chan *Result
 
 func (c resultChan) Receive(_ int, r *Result) { c <- r }
-
-// sleep reports whether d passed before ctx was done.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -60,10 +60,7 @@ func (n *Node) adaptTo(server *link.Server, restarted bool) layout {
 	// A client's hooks may rewrite keys. They get one script per operation, so that they treat all alike.
 	hooked := n.cfg.Settings.Client != nil
 	n.setWithGet = server.MajorVersion >= 7 && !hooked
-	n.batcher.support = batchesOff
-	if singleServer := server.Mode == "standalone" && server.RunID != ""; singleServer && !hooked {
-		n.batcher.support = batchesUntested
-	}
+	n.batcher.enabled = server.Mode == "standalone" && server.RunID != "" && !hooked
 	return n.layout
 }
 

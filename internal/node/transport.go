@@ -44,17 +44,16 @@ type supervised interface {
 }
 
 func (t *detecting) newDirect() supervised {
-	transport := direct.New(t.cfg, t.handler, t.mu)
-	transport.OnCluster(func() { t.handOver(t.newCluster) })
-	return transport
+	cfg := t.cfg
+	cfg.HandOver = func() { t.handOver(t.newCluster) }
+	return direct.New(cfg, t.handler, t.mu)
 }
 
 func (t *detecting) newCluster() supervised {
 	cfg := t.cfg
 	cfg.ClusterSeeds = []string{cfg.Address}
-	transport := goredis.New(cfg, t.handler, t.mu)
-	transport.OnStandalone(func() { t.handOver(t.newDirect) })
-	return transport
+	cfg.HandOver = func() { t.handOver(t.newDirect) }
+	return goredis.New(cfg, t.handler, t.mu)
 }
 
 // handOver passes the commands that wait in the current transport to a new one.

@@ -33,12 +33,12 @@ func (d *Transport) connect() (*conn, error) {
 	if err != nil {
 		return nil, d.cfg.Explain(err)
 	}
-	if c.server.IsCluster() && d.onCluster != nil {
+	if c.server.IsCluster() && d.cfg.HandOver != nil {
 		_ = c.Close()
 		if d.cfg.DB != 0 { // Valkey 9 accepts SELECT, but the cluster client would use database 0
 			return nil, &link.Fault{Setting: "db", Problem: "is a member of a cluster, on which only database 0 is supported"}
 		}
-		d.onCluster()
+		d.cfg.HandOver()
 		return nil, link.ErrClosed
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })

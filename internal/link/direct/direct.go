@@ -20,8 +20,7 @@ type Transport struct {
 	handler    link.Handler
 	ctx        context.Context // canceled by Close
 	subscriber *link.Subscriber
-	anyServer  bool   // the address may be load-balanced, as that of Sentinels may
-	onCluster  func() // see OnCluster
+	anyServer  bool // the address may be load-balanced, as that of Sentinels may
 
 	// Only the supervisor's goroutine uses these.
 	barrier      barrier
@@ -44,10 +43,6 @@ func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
 	d.subscriber = link.NewSubscriber(d.ctx, new(atomic.Bool), d.subscriberClient)
 	return d
 }
-
-// OnCluster sets a function that hands the transport over if its server is a member of a cluster.
-// It must be called before the first command.
-func (d *Transport) OnCluster(handOver func()) { d.onCluster = handOver }
 
 // SendLocked implements [link.Transport].
 func (d *Transport) SendLocked(c link.Command, mode link.WriteMode) error {

@@ -82,7 +82,7 @@ func (t *Transport) connectCluster(ctx context.Context) (link.Server, error) {
 // replaceClient switches to a new client if that does better for key than the current one.
 func (t *Transport) replaceClient(ctx context.Context, session *session, key string, why symptom) {
 	r, err := t.discover(ctx)
-	if isNoCluster(err) {
+	if err != nil && strings.Contains(err.Error(), "cluster support disabled") {
 		session.end(link.ErrServerChanged)
 	}
 	if err != nil {
@@ -104,10 +104,6 @@ func (t *Transport) replaceClient(ctx context.Context, session *session, key str
 	if err == nil {
 		session.end(link.ErrServerChanged)
 	}
-}
-
-func isNoCluster(err error) bool {
-	return err != nil && strings.Contains(err.Error(), "cluster support disabled")
 }
 
 // switchTo sends all further pipelines through r, and closes the old client when those in flight
@@ -134,14 +130,13 @@ const (
 func (t *Transport) discover(ctx context.Context) (*route, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	found := make(chan *route)
-	failed := make(chan error)
+	results := make(chan discovery)
 	seeds := t.seeds()
 	var firstErr error
 	for started, running := 0, 0; ; {
 		if started < len(seeds) || running > 0 && started < minHedges {
 			seed := seeds[started%len(seeds)]
-			t.calls.Go(func() { t.trySeed(ctx, seed, found, failed) })
+			t.calls.Go(func() { t.trySeed(ctx, seed, results) })
 			started++
 			running++
 		}
@@ -149,10 +144,12 @@ func (t *Transport) discover(ctx context.Context) (*route, error) {
 			return nil, firstErr
 		}
 		select {
-		case r := <-found:
-			return r, nil
-		case err := <-failed:
-			firstErr = cmp.Or(firstErr, err)
+		case d := <-results:
+			if d.err == nil {
+				return d.route, nil
+			}
+			_ = d.route.client.Close()
+			firstErr = cmp.Or(firstErr, d.err)
 			running--
 		case <-time.After(hedgeDelay):
 		case <-ctx.Done():
@@ -178,8 +175,14 @@ func shuffled(addresses []string) []string {
 	return s
 }
 
+// A discovery is a client that has tried to load the slot map.
+type discovery struct {
+	route *route
+	err   error
+}
+
 // trySeed loads the slot map from one seed, and reports the outcome unless ctx is done.
-func (t *Transport) trySeed(ctx context.Context, seed string, found chan<- *route, failed chan<- error) {
+func (t *Transport) trySeed(ctx context.Context, seed string, results chan<- discovery) {
 	r := t.newClusterRoute(seed)
 	stop := context.AfterFunc(ctx, func() { _ = r.client.Close() }) // interrupts a read
 	err := r.loadSlots(ctx)
@@ -189,16 +192,8 @@ func (t *Transport) trySeed(ctx context.Context, seed string, found chan<- *rout
 	if !stop() {
 		return
 	}
-	if err != nil {
-		_ = r.client.Close()
-		select {
-		case failed <- err:
-		case <-ctx.Done():
-		}
-		return
-	}
 	select {
-	case found <- r:
+	case results <- discovery{r, err}:
 	case <-ctx.Done():
 		_ = r.client.Close()
 	}

@@ -33,7 +33,6 @@ type Transport struct {
 	ctx           context.Context       // canceled by Close
 	route         atomic.Pointer[route] // changes only if ownsClient is set
 	ownsClient    bool
-	onStandalone  func()       // see OnStandalone
 	masterCheck   *masterCheck // nil unless the client uses Sentinel
 	subscriptions *shardSubscriptions
 	calls         sync.WaitGroup // the goroutines that may block in the client
@@ -78,10 +77,6 @@ func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
 	t.subscriptions = newShardSubscriptions(t)
 	return t
 }
-
-// OnStandalone sets a function that hands the transport over if its seeds are not members of a cluster.
-// It must be called before the first command.
-func (t *Transport) OnStandalone(handOver func()) { t.onStandalone = handOver }
 
 // SendLocked implements [link.Transport].
 func (t *Transport) SendLocked(c link.Command, _ link.WriteMode) error {

@@ -30,9 +30,9 @@ var errDemoted = errors.New("the address leads to a replica")
 // bad ones. It calls replied in between. A server that is frozen or paused costs the application no connection.
 func (p pool) restore(ctx context.Context, probes probes, replied func()) error {
 	start := time.Now()
-	err := probes.run(ctx, func(ctx context.Context) error {
-		return p.verdict(execAside(ctx, p.client, [][]string{p.write()}))
-	})
+	err := p.verdict(runProbe(ctx, probes, func(ctx context.Context) ([]link.Reply, error) {
+		return execAside(ctx, p.client, [][]string{p.write()})
+	}))
 	_, isBare := p.client.(*redis.Client) // else that has used the pool
 	reachable := err == nil
 	switch {

@@ -27,8 +27,8 @@ type session struct {
 func (t *Transport) runSession() (worked bool, err error) {
 	start := time.Now()
 	server, err := t.connect()
-	if fault, ok := errors.AsType[*link.Fault](err); ok && fault.Setting == "cluster" && t.onStandalone != nil {
-		t.onStandalone()
+	if fault, ok := errors.AsType[*link.Fault](err); ok && fault.Setting == "cluster" && t.cfg.HandOver != nil {
+		t.cfg.HandOver()
 		return false, link.ErrClosed
 	}
 	if err != nil {
