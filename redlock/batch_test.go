@@ -217,7 +217,7 @@ func TestBatch_AfterScriptFlush(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		r.nodes[0].ScriptFlush()
-		for range 2 { // the batch that fails, and a batch again
+		for range 3 { // the batch that fails, one with the source, and one by its digest again
 			require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		}
 		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {

@@ -206,7 +206,7 @@ func TestPool_DroppedConnections(t *testing.T) {
 
 // While the application uses all connections, a call waits for one. It does not take the node down.
 func TestPool_Busy(t *testing.T) {
-	t.Parallel()
+	waitsForPool(t)
 	forEachCase(t, 1, redlock.Config{}, map[string]redis.Options{
 		"PoolSize":       {PoolSize: 4, PipelinePoolSize: -1},
 		"MaxActiveConns": {PoolSize: 10, MaxActiveConns: 4, PipelinePoolSize: -1},
@@ -222,20 +222,6 @@ func TestPool_Busy(t *testing.T) {
 		faketime.Advance(50 * time.Millisecond)
 		r.mustUnlock(lock)
 		r.requireKeys("a", 0)
-	})
-}
-
-// Dead connections do not pile up in a client that has no timeout.
-func TestPool_NoTimeout(t *testing.T) {
-	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		a := newApplication(r, redis.Options{PoolSize: 10, PipelinePoolSize: -1, ReadTimeout: -1})
-		for range 20 {
-			dropConnections(r.nodes...)
-			requireLockSoon(r, a.Manager)
-			faketime.Advance(6 * time.Second)
-		}
-		require.Equal(t, "connections in use", a.inUse(), 0)
 	})
 }
 

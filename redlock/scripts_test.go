@@ -2,10 +2,10 @@ package redlock_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
-	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -29,7 +29,7 @@ func TestScripts_FlushDuringLoad(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		node := r.nodes[0]
 		node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
-			if c.Name == "SCRIPT" && c.Args[1] == scripts.Survey { // the last one
+			if c.Name == "SCRIPT" && strings.HasPrefix(c.Args[1], "return 'redlock ") { // the marker
 				node.ScriptFlush()
 			}
 			return a

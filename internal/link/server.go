@@ -97,8 +97,8 @@ func (s *Server) CheckUnchanged(r *Reply) error {
 
 // ScriptCall returns the first two arguments of the command for a script.
 func (s *Server) ScriptCall(r *Request) (name, script string) {
-	if s.HasScripts && !r.SendSource && r.Script.digest != "" {
-		return "EVALSHA", r.Script.digest
+	if s.HasScripts && !r.SendSource {
+		return "EVALSHA", r.Script.Digest
 	}
 	return "EVAL", r.Script.Source
 }

@@ -87,7 +87,7 @@ func (s *Supervisor) HoldLocked(c Command) error {
 // TakeBackLocked keeps the commands that a session has not sent for the next one.
 func (s *Supervisor) TakeBackLocked(commands []Command) { s.waiting = append(s.waiting, commands...) }
 
-// StartLocked starts to connect, unless that has been done.
+// StartLocked implements that method of [Transport].
 func (s *Supervisor) StartLocked() {
 	if !s.started {
 		s.started = true
@@ -137,7 +137,7 @@ func (s *Supervisor) ResumeLocked(t Transport) {
 	s.passWaitingLocked(func(c Command) error { return t.SendLocked(c, Background) })
 }
 
-// HandOverLocked stops s, and passes its commands to another transport.
+// HandOverLocked implements that method of [Transport].
 func (s *Supervisor) HandOverLocked(t Transport) {
 	s.ResumeLocked(t)
 	s.cancel(ErrClosed)

@@ -37,6 +37,12 @@ type Transport interface {
 	// DropObsoleteLocked fails the queued commands that are [Request.Obsolete], as not sent.
 	DropObsoleteLocked()
 
+	// StartLocked connects without waiting for a command.
+	StartLocked()
+
+	// HandOverLocked stops the transport, and passes the commands that wait for a connection to another.
+	HandOverLocked(to Transport)
+
 	// Subscribe calls each function for the messages on its channel, until Unsubscribe.
 	Subscribe(channels map[string]Notify)
 	Unsubscribe(channels []string)

@@ -46,7 +46,8 @@ func (c *command) Request(buf []string) link.Request {
 	r := c.node.encode(c.kind, c.Op, buf)
 	r.Key = c.Op.key
 	r.Identify = c.kind.repeatsYes() && !c.kind.advisory() && !c.node.cfg.Alone
-	r.SendSource = c.sendSource
+	// The handshake loads the scripts on a few masters only, and a release with a deadline may get no second try.
+	r.SendSource = c.sendSource || c.node.layout.cluster && r.TooLate != nil
 	r.DialAfter = c.Op.DialAfter
 	r.Obsolete = c.kind.creates() && c.node.tracker.claim(c.Op.entry).givenUp()
 	return r

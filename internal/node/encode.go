@@ -9,24 +9,24 @@ import (
 )
 
 var (
-	acquireScript = &link.Script{Source: scripts.Acquire}
-	admitScript   = &link.Script{Source: scripts.Admit}
-	batchScript   = &link.Script{Source: scripts.Batch}
-	confirmScript = &link.Script{Source: scripts.Confirm}
-	extendScript  = &link.Script{Source: scripts.Extend}
-	lookScript    = &link.Script{Source: scripts.Look}
-	pingScript    = &link.Script{Source: scripts.Ping}
-	queueScript   = &link.Script{Source: scripts.Queue}
-	releaseScript = &link.Script{Source: scripts.Release}
-	repairScript  = &link.Script{Source: scripts.Repair}
-	retireScript  = &link.Script{Source: scripts.Retire}
-	setScript     = &link.Script{Source: scripts.Set}
-	surveyScript  = &link.Script{Source: scripts.Survey}
-	waitersScript = &link.Script{Source: scripts.Waiters}
+	acquireScript = link.NewScript(scripts.Acquire)
+	admitScript   = link.NewScript(scripts.Admit)
+	batchScript   = link.NewScript(scripts.Batch)
+	confirmScript = link.NewScript(scripts.Confirm)
+	extendScript  = link.NewScript(scripts.Extend)
+	lookScript    = link.NewScript(scripts.Look)
+	pingScript    = link.NewScript(scripts.Ping)
+	queueScript   = link.NewScript(scripts.Queue)
+	releaseScript = link.NewScript(scripts.Release)
+	repairScript  = link.NewScript(scripts.Repair)
+	retireScript  = link.NewScript(scripts.Retire)
+	setScript     = link.NewScript(scripts.Set)
+	surveyScript  = link.NewScript(scripts.Survey)
+	waitersScript = link.NewScript(scripts.Waiters)
 
 	allScripts = link.NewScriptSet(
 		acquireScript, batchScript, confirmScript, extendScript, lookScript, pingScript, queueScript, releaseScript,
-		repairScript, retireScript, setScript, surveyScript,
+		repairScript, retireScript, setScript, surveyScript, waitersScript, admitScript,
 	)
 )
 

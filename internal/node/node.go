@@ -47,11 +47,13 @@ type Config struct {
 type Node struct {
 	cfg             Config
 	guardMillis     string
-	mayReadReplicas bool // the client may route read-only commands to a replica
-	transport       link.Transport
+	mayReadReplicas bool           // the client may route read-only commands to a replica
+	retired         sync.WaitGroup // closes the earlier transports
 	watches         watches
 
 	mu         link.Mutex // guards the transport's queue, this node's claims and the fields below
+	transport  link.Transport
+	closed     bool
 	tracker    releaseTracker
 	batcher    batcher
 	refusals   refusals
@@ -74,7 +76,7 @@ func New(cfg Config) *Node {
 	_, singleServer := bareClient.(*redis.Client)
 	n.mayReadReplicas = s.Client != nil && !singleServer
 	n.watches = watches{layout: n.layout, all: make(map[topic]link.Notify)}
-	n.transport = newTransport(link.Config{
+	n.transport = n.newTransport(link.Config{
 		Network: network, Address: address, Resolver: cfg.Resolver, ClusterSeeds: s.Cluster,
 		DB: s.DB, ClientName: s.ClientName,
 		Dialer: s.Dialer, TLS: s.TLSFor, Credentials: n.credentials,
@@ -88,7 +90,7 @@ func New(cfg Config) *Node {
 		ReplyTimeout:   cfg.ReplyTimeout,
 		LookupWait:     cfg.LookupWait,
 		Watchful:       cfg.Watchful,
-	}, &health{node: n, warned: make(map[string]bool)}, &n.mu)
+	}, &health{node: n, warned: make(map[string]bool)})
 	return n
 }
 
@@ -186,7 +188,7 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 func (n *Node) Scan(ctx context.Context, prefix string) ([]string, error) {
 	var mu sync.Mutex
 	var keys []string // guarded by mu
-	err := n.transport.ForEachMaster(ctx, func(master redis.Cmdable) error {
+	err := n.currentTransport().ForEachMaster(ctx, func(master redis.Cmdable) error {
 		found := master.ScanType(ctx, 0, globEscaper.Replace(prefix)+"*", scanCount, "string").Iterator()
 		for key := range found.Vals(ctx) {
 			mu.Lock()
@@ -199,6 +201,3 @@ func (n *Node) Scan(ctx context.Context, prefix string) ([]string, error) {
 	defer mu.Unlock()
 	return slices.Clone(keys), link.Sanitize(err)
 }
-
-// Close closes the node's connections. Call [Node.Drain] first to wait for pending releases.
-func (n *Node) Close() { n.transport.Close() }

@@ -88,7 +88,7 @@ func (n *Node) subscribe(topics map[topic]link.Notify) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.Copy(w.all, topics)
-	n.transport.Subscribe(channels(topics, w.layout))
+	n.currentTransport().Subscribe(channels(topics, w.layout))
 }
 
 func (n *Node) unsubscribe(topics []topic) {
@@ -100,7 +100,7 @@ func (n *Node) unsubscribe(topics []topic) {
 		delete(w.all, t)
 		names[i] = t.name(w.layout)
 	}
-	n.transport.Unsubscribe(names)
+	n.currentTransport().Unsubscribe(names)
 }
 
 // moveWatches renames the subscribed channels for a new layout.
@@ -109,8 +109,8 @@ func (n *Node) moveWatches(to layout) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.layout != to && len(w.all) > 0 {
-		n.transport.Unsubscribe(slices.Collect(maps.Keys(channels(w.all, w.layout))))
-		n.transport.Subscribe(channels(w.all, to))
+		n.currentTransport().Unsubscribe(slices.Collect(maps.Keys(channels(w.all, w.layout))))
+		n.currentTransport().Subscribe(channels(w.all, to))
 	}
 	w.layout = to
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -89,8 +88,8 @@ func TestCluster_FrozenMaster(t *testing.T) {
 	c := servers.StartCluster(t, servers.Default, servers.ClusterOptions{})
 	var locks []*redlock.Lock
 	nodes := []redlock.Node{parse(t, c.Masters[0].URI())}
-	for range 12 { // each loads its slot map from a random member, and would wait forever for the frozen one
-		nodes = append(nodes, borrow(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: c.Addrs(), ReadTimeout: -1})))
+	for range 4 { // each loads its slot map from a random member, which may be the frozen one
+		nodes = append(nodes, borrow(t, clusterClient(c)))
 	}
 	for i, node := range nodes {
 		locks = append(locks, acquireRetrying(t, openDefault(t, node), fmt.Sprint(shardTags[0], i)))

@@ -25,6 +25,8 @@ func TestDefaults_ColdTLS(t *testing.T) {
 		Password: "secret",
 		TLS:      &servers.TLS{CA: ca, Cert: ca.Server(t)},
 	})
+	direct := redlock.Node{Host: loopback.Host, Port: server.Port, Password: "secret", TLSConfig: ca.Config(t)}
+	require.NoError(t, open(t, direct).Ping(t.Context())) // a server's very first client also loads the scripts
 	for _, rtt := range []time.Duration{40 * time.Millisecond, 150 * time.Millisecond} {
 		for _, ttl := range []time.Duration{0, time.Second} {
 			t.Run(fmt.Sprintf("rtt=%v,ttl=%v", rtt, ttl), func(t *testing.T) {

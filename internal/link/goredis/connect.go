@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -67,10 +66,6 @@ func (t *Transport) restore() error {
 	return err
 }
 
-// verifiedMasters holds the last [link.BalancerCheck.Verified] of each client, because some programs
-// create a manager for each request.
-var verifiedMasters perClient[redis.Client, *atomic.Value]
-
 // identify describes the server behind the user's client, and checks that it is only one.
 func (t *Transport) identify(ctx context.Context) (link.Server, error) {
 	r := t.route.Load()
@@ -79,7 +74,7 @@ func (t *Transport) identify(ctx context.Context) (link.Server, error) {
 		return runProbe(ctx, t.probes, describe)
 	}
 	if r.single != nil {
-		verified := verifiedMasters.get(r.single, func() *atomic.Value { return new(atomic.Value) })
+		verified := &sharedBy(r.single).verified
 		if runID, _ := verified.Load().(string); runID != "" {
 			t.balancer.Verified = runID
 		}

@@ -98,11 +98,8 @@ func (t *Transport) execute(pl *pipeline) {
 		t.executeOnMaster(pl, r)
 		return
 	}
-	t.roundTrip(pl, r.withFiniteTimeout(abandonedFor*pl.session.timeout), pl.commands, nil)
+	t.roundTrip(pl, r.client, pl.commands, nil)
 }
-
-// abandonedFor is how many pipeline timeouts a client without its own may stay blocked on a connection.
-const abandonedFor = 5
 
 // isWaitingForRoom reports whether pl has had to wait for a connection since the last call.
 func (pl *pipeline) isWaitingForRoom(r *route) bool {
@@ -154,6 +151,8 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 		return true
 	}
 
+	_, viaMember := via.(*redis.Client)
+	viaCluster := !viaMember && t.route.Load().single == nil
 	var replicaErr, checkErr error
 	if wait != nil {
 		reply, err := replyOf(wait, execErr)
@@ -166,7 +165,7 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 	for i, cmd := range sent {
 		c := &commands[i]
 		switch reply, err := replyOf(cmd.Cmd, execErr); {
-		case pl.session.server.IsCluster() && cmd.hasStaleErr():
+		case viaCluster && cmd.hasStaleErr():
 			c.result = link.Result{Err: errRetryUnanswered, Unknown: true}
 			pl.mayStillExecute = true
 		case err != nil:

@@ -10,8 +10,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-
-	"github.com/redlock-go/redlock/internal/link"
 )
 
 // A route is a go-redis client as a transport uses it.
@@ -156,12 +154,4 @@ func (r *route) isPoolFull() bool {
 	}
 	stats := r.single.PoolStats()
 	return stats.IdleConns == 0 && int(stats.TotalConns) >= r.single.Options().PoolSize
-}
-
-// withFiniteTimeout returns the client, with the given timeout if it has none and no wrapper.
-func (r *route) withFiniteTimeout(timeout time.Duration) redis.UniversalClient {
-	if client, isBare := r.client.(*redis.Client); isBare && client.Options().ReadTimeout == 0 && !link.SetsNoDeadlines(client) {
-		return client.WithTimeout(timeout)
-	}
-	return r.client
 }

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlock-go/redlock/internal/link"
 )
 
@@ -29,8 +27,7 @@ const (
 	minSentinelDelay = 100 * time.Millisecond // between two of these calls
 )
 
-// A masterCheck keeps a failover client's view of its master current. All transports on the client
-// share it, because some programs create a manager for each request.
+// A masterCheck keeps a failover client's view of its master current.
 type masterCheck struct {
 	failed atomic.Bool // a call has failed since the last query began
 
@@ -41,21 +38,15 @@ type masterCheck struct {
 	took      time.Duration // the last query
 }
 
-var (
-	failoverChecks perClient[redis.Client, *masterCheck]
-	slotsChecks    perClient[redis.ClusterClient, *masterCheck]
-)
-
 // masterCheckFor returns nil unless the client has its own source for the master's address.
-func masterCheckFor(r *route) (c *masterCheck) {
-	create := func() *masterCheck { return new(masterCheck) }
+func masterCheckFor(r *route) *masterCheck {
 	switch {
 	case r.single != nil && isFailoverClient(r.single):
-		c = failoverChecks.get(r.single, create)
+		return &sharedBy(r.single).masterCheck
 	case r.cluster != nil && r.cluster.Options().ClusterSlots != nil: // as a FailoverClusterClient has
-		c = slotsChecks.get(r.cluster, create)
+		return &sharedBy(r.cluster).masterCheck
 	}
-	return c
+	return nil
 }
 
 // checkMaster returns when the client's view of its master is recent. Sentinels that are down do not
