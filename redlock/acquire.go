@@ -16,6 +16,8 @@ import (
 //	wait     queues for the resource, and calls contend each time that it is the caller's turn
 //	contend  repeats attempt while concurrent callers split the vote
 //	attempt  is the Redlock algorithm: one token, one fan-out, one count
+//
+// attemptAndRecover repeats an attempt whose connections were not ready.
 type acquisition struct {
 	m     *Manager
 	opts  lockOptions
@@ -24,7 +26,7 @@ type acquisition struct {
 	// These describe the next attempt.
 	key        string // of the resource, or of one of its permits
 	readHolder bool   // it also reads the holder's TTL
-	patient    bool   // it waits for a slow node that would decide it
+	hasty      bool   // see timeouts
 	turn       *wait.Turn
 
 	lock    *Lock  // the result of the wait
@@ -71,7 +73,8 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 	defer unreserve()
 	var rivals rivalTracker
 	for attempts := 1; ; attempts++ {
-		a.patient = rivals.repeats == maxSameRivals-1
+		// An attempt that waits holds up its rivals, so only the last one waits for a slow node.
+		a.hasty = rivals.repeats < maxSameRivals-1
 		lock, err := a.attemptAndRecover(ctx)
 		if err == nil || a.last == nil {
 			return lock, err
@@ -129,7 +132,8 @@ func (a *acquisition) attemptAndRecover(ctx context.Context) (*Lock, error) {
 	}
 	first := a.last
 	won := first.count().won()
-	retry := won && a.m.cfg.NodeTimeout == 0 && ctx.Err() == nil || first.shouldRetry(ctx)
+	paused := won && a.m.cfg.NodeTimeout == 0 && ctx.Err() == nil
+	retry := paused || first.shouldRetry(ctx)
 	a.inDoubt = a.inDoubt || first.inDoubt()
 	if retry {
 		lock, err := a.attempt(ctx)
@@ -237,7 +241,7 @@ func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Tim
 		until = tally.complete
 	}
 	timeout := a.m.cfg.timeouts(a.opts.ttl).atMost(l.Until().Sub(start))
-	timeout.hasty = !a.patient // its keys would hold up the contenders, which need only retry
+	timeout.hasty = a.hasty
 	t := a.last.wait(ctx, timeout, until)
 	if !t.won() && !t.complete() && isSplitVote(a.last.votes()) {
 		// The votes that are about to arrive show whether there is a holder or a split vote.
@@ -291,7 +295,7 @@ func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 	op := node.Release(l.entry)
 	// Waking the waiters would only split the next vote. But an interrupted attempt may have
 	// won, and made their attempts fail.
-	op.Quiet = !a.interrupted(ctx)
+	op.Quiet = !a.m.interrupted(ctx)
 	if l.chosen != nil {
 		l.chosen.rollBack(ctx, op, a.last.votes())
 		return
@@ -299,8 +303,9 @@ func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 	a.m.quorum.send(op)
 }
 
-func (a *acquisition) interrupted(ctx context.Context) bool {
-	return ctx.Err() != nil || a.m.ctx.Err() != nil
+// interrupted reports whether a call's context is done or the manager is closing.
+func (m *Manager) interrupted(ctx context.Context) bool {
+	return ctx.Err() != nil || m.ctx.Err() != nil
 }
 
 // hold makes l one of the manager's locks and starts its timer.

@@ -9,14 +9,15 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 )
 
-// wait blocks until the condition holds, and returns the tally. Nodes that do not reply in time
+// wait blocks until the condition holds, and returns the tally. It waits first for the votes that decide
+// the round, and then briefly for the others if the condition needs them. Nodes that do not reply in time
 // fail. It returns early if ctx is done or the manager closes.
 func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
-	decided := tally.decided
+	onlyStragglersLeft := tally.decided
 	if t.hasty {
-		decided = tally.reachKnown
+		onlyStragglersLeft = tally.reachKnown
 	}
-	if r.overdue(ctx, t.majority, decided) {
+	if r.overdue(ctx, t.majority, onlyStragglersLeft) {
 		r.timeOut(t.majority)
 	}
 	if count := r.count(); until(count) {

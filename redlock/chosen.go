@@ -96,13 +96,12 @@ func (c *chosenToken) verifyRelease(ctx context.Context, release *round) *round 
 // rollBack removes the keys of a failed attempt, which got the given votes. op releases them.
 func (c *chosenToken) rollBack(ctx context.Context, op node.Op, v votes) {
 	m, l := c.m, c.lock
-	interrupted := ctx.Err() != nil || m.ctx.Err() != nil
 	switch {
 	case holderMayNeedOurKeys(v):
 		c.abandon()
 	case !l.entry.NoExpiry:
 		m.quorum.send(c.timely(op))
-	case interrupted: // there is no time for two steps, and nothing else will remove the keys
+	case m.interrupted(ctx): // there is no time for two steps, and nothing else will remove the keys
 		op.TooLate = after(m.cfg.timeouts(l.lease.ttl).majority)
 		m.quorum.send(op)
 	default:

@@ -132,9 +132,9 @@ func (a *acquisition) Acquire(ctx context.Context, attempt wait.Attempt) wait.Ou
 	failure, voted := errors.AsType[*QuorumError](err)
 	awaitsOwnKeys := a.inDoubt && a.opts.wait > 0
 	switch {
-	case a.interrupted(ctx) && voted && a.last.count().decided():
+	case a.m.interrupted(ctx) && voted && a.last.count().decided():
 		return wait.Outcome{Verdict: wait.Interrupted, Err: err}
-	case a.interrupted(ctx):
+	case a.m.interrupted(ctx):
 		return wait.Outcome{Verdict: wait.Interrupted}
 	case errors.Is(err, ErrAlreadyHeld) && a.opts.permits > 0: // another permit may be free
 		return wait.Outcome{Verdict: wait.Taken}

@@ -27,7 +27,6 @@ func (f *Fault) Error() string { return f.Problem }
 // knownFaults recognizes faults by the error texts of go-redis, crypto/tls and servers.
 var knownFaults = []struct{ pattern, setting, problem string }{
 	{"redis: (can't parse|invalid reply)|unexpected reply", "", "is not a Redis server, or requires TLS (rediss://)"},
-	{"leads to another", "", "is a load balancer, not one server"},
 	{"WRONGPASS|NOAUTH|invalid password|without any password", "password", "rejected the user name or password"},
 	{"DENIED", "password", "is in protected mode and needs a password"},
 	{"NOPERM", "username", "denied the handshake to this ACL user"},
@@ -46,6 +45,9 @@ var errTLSHandshake = errors.New("TLS handshake")
 func (cfg *Config) Explain(err error) error {
 	if fault, ok := errors.AsType[*Fault](err); ok {
 		return fault
+	}
+	if errors.Is(err, ErrOtherServer) {
+		return &Fault{Problem: "is a load balancer, not one server: " + err.Error()}
 	}
 	reached := !IsDialError(err)
 	hint := ""

@@ -50,7 +50,7 @@ type Transport interface {
 	// ForEachMaster calls f, possibly concurrently, with a client for each master, for work that must
 	// not delay other commands. It works even if the handler has rejected the server. If ctx is
 	// done, it may return before f has.
-	ForEachMaster(ctx context.Context, f func(redis.Cmdable) error) error
+	ForEachMaster(ctx context.Context, f func(redis.UniversalClient) error) error
 
 	// Close flushes what was sent, disconnects, and waits for the transport's goroutines.
 	Close()

@@ -24,9 +24,10 @@ var (
 	surveyScript  = link.NewScript(scripts.Survey)
 	waitersScript = link.NewScript(scripts.Waiters)
 
-	allScripts = link.NewScriptSet(
+	// preloaded leaves out those that no round of a lock needs, to stay within TCP's initial window.
+	preloaded = link.NewScriptSet(
 		acquireScript, batchScript, confirmScript, extendScript, lookScript, pingScript, queueScript, releaseScript,
-		repairScript, retireScript, setScript, surveyScript, waitersScript, admitScript,
+		repairScript, retireScript, setScript, surveyScript,
 	)
 )
 

@@ -25,16 +25,16 @@ func (e *quarantineError) Error() string {
 }
 
 // check returns an error while the server is quarantined.
-func (q *quarantine) check(n *Node, server *link.Server, exec link.Exec) error {
-	name, script := server.ScriptCall(&link.Request{Script: admitScript})
-	replies, err := exec([]string{name, script, "1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix})
+func (q *quarantine) check(n *Node, exec link.Exec) error {
+	args := []string{"1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix}
+	replies, err := exec(append([]string{"EVALSHA", admitScript.Digest}, args...))
+	if err == nil && replies[0].HasCode("NOSCRIPT") {
+		replies, err = exec(append([]string{"EVAL", admitScript.Source}, args...))
+	}
 	if err != nil {
 		return link.Sanitize(err)
 	}
 	reply := replies[0]
-	if reply.HasCode("NOSCRIPT") { // the cache was flushed during the handshake
-		return reply.Error()
-	}
 	if len(reply.Items) != 3 {
 		return &link.Fault{Problem: fmt.Sprintf("does not support restart_guard: %v", reply.Error())}
 	}
@@ -60,7 +60,7 @@ const (
 // that is young and replies late may have restarted since, and is not admitted.
 func (n *Node) Admit(ctx context.Context) error {
 	start := time.Now()
-	return n.currentTransport().ForEachMaster(ctx, func(client redis.Cmdable) error { return n.admit(ctx, client, start) })
+	return n.ForEachMaster(ctx, func(client redis.UniversalClient) error { return n.admit(ctx, client, start) })
 }
 
 func (n *Node) admit(ctx context.Context, client redis.Cmdable, start time.Time) error {

@@ -31,7 +31,7 @@ func (h *health) Accept(server *link.Server, exec link.Exec) error {
 		return err
 	}
 	if n.cfg.RestartGuard > 0 {
-		if err := h.quarantine.check(n, server, exec); err != nil {
+		if err := h.quarantine.check(n, exec); err != nil {
 			return err
 		}
 	}

@@ -17,9 +17,9 @@ func (n *Node) ForEachMaster(ctx context.Context, f func(redis.UniversalClient) 
 	cluster := n.layout.cluster
 	n.mu.Unlock()
 	var visited, masters atomic.Int64
-	err := n.currentTransport().ForEachMaster(ctx, func(master redis.Cmdable) error {
+	err := n.currentTransport().ForEachMaster(ctx, func(master redis.UniversalClient) error {
 		visited.Add(1)
-		if err := f(master.(redis.UniversalClient)); err != nil || !cluster { // every client of a transport is one
+		if err := f(master); err != nil || !cluster {
 			return err
 		}
 		count, err := countMasters(ctx, master)

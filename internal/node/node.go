@@ -83,7 +83,7 @@ func New(cfg Config) *Node {
 		Client:         s.Client,
 		BareClient:     bareClient,
 		KeyPrefix:      cfg.KeyPrefix,
-		Scripts:        allScripts,
+		Scripts:        preloaded,
 		Replicas:       s.Replicas,
 		ReplicaTimeout: cfg.ReplicaTimeout,
 		ConnectTimeout: s.ConnectTimeout,
@@ -188,7 +188,7 @@ var globEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`
 func (n *Node) Scan(ctx context.Context, prefix string) ([]string, error) {
 	var mu sync.Mutex
 	var keys []string // guarded by mu
-	err := n.currentTransport().ForEachMaster(ctx, func(master redis.Cmdable) error {
+	err := n.ForEachMaster(ctx, func(master redis.UniversalClient) error {
 		found := master.ScanType(ctx, 0, globEscaper.Replace(prefix)+"*", scanCount, "string").Iterator()
 		for key := range found.Vals(ctx) {
 			mu.Lock()
@@ -199,5 +199,5 @@ func (n *Node) Scan(ctx context.Context, prefix string) ([]string, error) {
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	return slices.Clone(keys), link.Sanitize(err)
+	return slices.Clone(keys), err
 }

@@ -22,7 +22,8 @@ func (n *Node) newTransport(cfg link.Config, handler link.Handler) link.Transpor
 	return direct.New(cfg, handler, &n.mu)
 }
 
-// handOver passes the commands that wait in the current transport to the next. Subscriptions do not carry over.
+// handOver passes the commands that wait in the current transport to the next.
+// The subscriptions follow when that has accepted its server; see moveWatches.
 func (n *Node) handOver(next link.Transport) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

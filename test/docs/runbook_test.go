@@ -35,7 +35,9 @@ func TestRunbook_Sentinels(t *testing.T) {
 func TestRunbook_Quotes(t *testing.T) {
 	t.Parallel()
 	var files strings.Builder
-	for _, file := range glob(t, "redlock/*.go", "internal/*/*.go", "internal/*/*.lua", "redlock/testdata/*.golden") {
+	for _, file := range glob(t,
+		"redlock/*.go", "internal/*/*.go", "internal/link/*/*.go", "internal/*/*.lua", "redlock/testdata/*.golden",
+	) {
 		if !strings.HasSuffix(file, "_test.go") {
 			files.WriteString(readFile(t, file))
 		}

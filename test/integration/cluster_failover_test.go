@@ -144,6 +144,8 @@ func TestCluster_FailedShard(t *testing.T) {
 			awaitLiveShards(t, m)
 		}
 		require.ErrorContains(t, cycle(t.Context(), m, shardTags[0]), "no working master")
+		_, err := m.ForceUnlockAll(t.Context(), "job")
+		require.ErrorIs(t, err, redlock.ErrNoQuorum) // it has missed that master's keys
 	}
 }
 

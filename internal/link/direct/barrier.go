@@ -10,7 +10,7 @@ import (
 
 // A barrier keeps commands in order across connections. A server may still execute what it
 // received on a connection that we gave up, even after commands on its successor. Each new
-// connection therefore starts by killing its predecessors. See [Result.Settles].
+// connection therefore starts by killing its predecessors. See [link.Result.Settles].
 type barrier struct {
 	predecessors []link.Server // connections that ended with commands in flight
 	failed       time.Time     // when one of them last could not be killed

@@ -16,7 +16,7 @@ import (
 // which a go-redis client operates.
 
 // ForEachMaster implements [link.Transport].
-func (d *Transport) ForEachMaster(ctx context.Context, f func(redis.Cmdable) error) error {
+func (d *Transport) ForEachMaster(ctx context.Context, f func(redis.UniversalClient) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	address, err := d.resolve(ctx)

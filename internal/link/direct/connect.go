@@ -170,7 +170,7 @@ func (c *conn) handshake(login login) error {
 
 var helloCommand = []string{"HELLO", "2"} // Redis 6.0 requires the version
 
-// exec implements [Exec] for a connection whose loops have not started. On error it returns the
+// exec implements [link.Exec] for a connection whose loops have not started. On error it returns the
 // replies that have arrived.
 func (c *conn) exec(commands ...[]string) ([]link.Reply, error) {
 	if len(commands) == 0 {

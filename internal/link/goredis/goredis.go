@@ -42,12 +42,12 @@ type Transport struct {
 	balancer  link.BalancerCheck
 	attempted bool // to connect
 
-	mu            *link.Mutex // guards the fields below
-	current       *session    // nil while not connected
-	shards        map[string]*shard
-	keys          map[string]keyState
-	abandoned     []*pipeline // overdue and still blocked in the client, oldest first
-	barrierFailed time.Time   // when a pipeline last returned without replies from a connection that may live on
+	mu           *link.Mutex // guards the fields below
+	current      *session    // nil while not connected
+	shards       map[string]*shard
+	keys         map[string]keyState
+	abandoned    []*pipeline // overdue and still blocked in the client, oldest first
+	unansweredAt time.Time   // when a pipeline last returned without replies from a connection that may live on
 }
 
 // keyState is where the outstanding commands for a key are.
@@ -129,7 +129,7 @@ func (t *Transport) forgetLocked(key string, from *pipeline) {
 
 // doubtLocked returns what is known about the commands that got no reply.
 func (t *Transport) doubtLocked() link.Doubt {
-	d := link.Doubt{Since: t.barrierFailed, Underway: len(t.abandoned) > 0}
+	d := link.Doubt{Since: t.unansweredAt, Underway: len(t.abandoned) > 0}
 	if d.Underway {
 		d = d.Merge(link.Doubt{Since: t.abandoned[len(t.abandoned)-1].abandonedAt})
 	}
@@ -157,7 +157,7 @@ func (t *Transport) Subscribe(channels map[string]link.Notify) { t.subscriptions
 func (t *Transport) Unsubscribe(channels []string) { t.subscriptions.unsubscribe(channels) }
 
 // ForEachMaster returns when ctx is done. By default, a go-redis client ignores deadlines.
-func (t *Transport) ForEachMaster(ctx context.Context, f func(redis.Cmdable) error) error {
+func (t *Transport) ForEachMaster(ctx context.Context, f func(redis.UniversalClient) error) error {
 	done := make(chan error, 1)
 	t.mu.Lock()
 	if t.ctx.Err() != nil { // Close no longer waits for new tasks
@@ -175,7 +175,7 @@ func (t *Transport) ForEachMaster(ctx context.Context, f func(redis.Cmdable) err
 	}
 }
 
-func (t *Transport) forEachMaster(ctx context.Context, isCluster bool, f func(redis.Cmdable) error) error {
+func (t *Transport) forEachMaster(ctx context.Context, isCluster bool, f func(redis.UniversalClient) error) error {
 	r := t.route.Load()
 	switch {
 	case r.cluster != nil:

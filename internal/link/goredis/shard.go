@@ -136,7 +136,7 @@ func (s *shard) finish(pl *pipeline) (needed bool) {
 	}
 	defer s.wakeLocked()
 	if pl.mayStillExecute {
-		t.barrierFailed = time.Now()
+		t.unansweredAt = time.Now()
 	}
 	isThis := func(other *pipeline) bool { return other == pl }
 	if !pl.abandonedAt.IsZero() {
