@@ -26,7 +26,7 @@ type acquisition struct {
 	// These describe the next attempt.
 	key        string // of the resource, or of one of its permits
 	readHolder bool   // it also reads the holder's TTL
-	hasty      bool   // see timeouts
+	patient    bool   // it waits for a slow node that would decide it
 	turn       *wait.Turn
 
 	lock    *Lock  // the result of the wait
@@ -74,7 +74,7 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 	var rivals rivalTracker
 	for attempts := 1; ; attempts++ {
 		// An attempt that waits holds up its rivals, so only the last one waits for a slow node.
-		a.hasty = rivals.repeats < maxSameRivals-1
+		a.patient = rivals.repeats == maxSameRivals-1
 		lock, err := a.attemptAndRecover(ctx)
 		if err == nil || a.last == nil {
 			return lock, err
@@ -241,7 +241,9 @@ func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Tim
 		until = tally.complete
 	}
 	timeout := a.m.cfg.timeouts(a.opts.ttl).atMost(l.Until().Sub(start))
-	timeout.hasty = a.hasty
+	if !a.patient {
+		timeout.deciding = 0
+	}
 	t := a.last.wait(ctx, timeout, until)
 	if !t.won() && !t.complete() && isSplitVote(a.last.votes()) {
 		// The votes that are about to arrive show whether there is a holder or a split vote.

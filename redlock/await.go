@@ -9,31 +9,30 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 )
 
-// wait blocks until the condition holds, and returns the tally. It waits first for the votes that decide
-// the round, and then briefly for the others if the condition needs them. Nodes that do not reply in time
-// fail. It returns early if ctx is done or the manager closes.
+// wait blocks until the condition holds, and returns the tally. It waits for a majority to reply, then for
+// the votes that would decide the round, and then briefly for the others if the condition needs them. Nodes
+// that do not reply in time fail. It returns early if ctx is done or the manager closes.
 func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
-	onlyStragglersLeft := tally.decided
-	if t.hasty {
-		onlyStragglersLeft = tally.reachKnown
-	}
-	if r.overdue(ctx, t.majority, onlyStragglersLeft) {
-		r.timeOut(t.majority)
+	if r.overdue(ctx, t.majority, tally.reachKnown) {
+		return r.timeOut(t.majority)
 	}
 	if count := r.count(); until(count) {
 		return count
 	}
-	timeout := t.straggler
+	straggler := t.straggler
 	if left := t.majority - time.Since(r.start); left > 0 { // else the process was paused
-		timeout = min(timeout, left)
+		straggler = min(straggler, left)
 	}
-	if r.overdue(ctx, timeout, until) {
-		r.timeOut(t.straggler)
+	if left := t.deciding - time.Since(r.start); left > straggler && r.overdue(ctx, left, tally.decided) {
+		return r.timeOut(t.deciding)
 	}
-	if canceled := !until(r.count()) && !r.hasTimedOut(); canceled && t.outlastCancel {
+	if r.overdue(ctx, straggler, until) {
+		return r.timeOut(t.straggler)
+	}
+	if canceled := !until(r.count()); canceled && t.outlastCancel {
 		left := max(maxStragglerWait-time.Since(r.start), minRoundTrip)
 		if r.overdue(despiteClose(context.Background()), min(left, t.majority), until) {
-			r.timeOut(time.Since(r.start).Round(time.Millisecond))
+			return r.timeOut(time.Since(r.start).Round(time.Millisecond))
 		}
 	}
 	return r.count()
@@ -51,6 +50,7 @@ func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) 
 	a := r.quorum.getAlarm()
 	wake := r.reached(until, a.wake)
 	if d >= 2*alarmTime { // leaves time for the replies after a pause
+		start := time.Now()
 		select {
 		case <-wake:
 			r.quorum.alarms.Put(a) // one that was not woken may still be, and must not be used again
@@ -58,7 +58,7 @@ func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) 
 		case <-a.rings.Done():
 		case <-ctx.Done():
 		}
-		d -= min(time.Since(r.start), alarmTime) // any more was a pause of this process
+		d -= min(time.Since(start), alarmTime) // any more was a pause of this process
 	}
 	a.stop()
 	for pauses, start := 0, time.Now(); r.quorum.sleep(ctx, d, wake); pauses++ {
@@ -74,7 +74,7 @@ func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) 
 
 // timeOut fails the nodes that have not voted. It spares one that would decide the round and is just
 // coming back, because nothing may be concluded from its silence.
-func (r *round) timeOut(after time.Duration) {
+func (r *round) timeOut(after time.Duration) tally {
 	failures := make(votes, len(r.quorum.nodes))
 	divided := r.count().divided()
 	for i, n := range r.quorum.nodes {
@@ -95,6 +95,7 @@ func (r *round) timeOut(after time.Duration) {
 		}
 	}
 	r.unlockAndSignal()
+	return r.count()
 }
 
 func (r *round) hasTimedOut() bool {

@@ -36,8 +36,10 @@ func (c *chosenToken) release(ctx context.Context) error {
 	} else {
 		r = c.releaseAndRecover(ctx)
 	}
-	c.sent = true
-	c.m.sweeper.add(c)
+	if !c.sent {
+		c.sent = true
+		c.m.sweeper.add(c)
+	}
 	return c.m.concludeRelease(ctx, c.lock, r)
 }
 

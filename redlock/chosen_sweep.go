@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
 	"golang.org/x/sync/errgroup"
 
@@ -30,7 +31,7 @@ type sweeper struct {
 // A leftover is an ended lock whose keys may remain.
 type leftover struct {
 	*chosenToken
-	onMajority bool  // so the keys are a lock, and whoever ends it removes them
+	onMajority bool  // so that only someone else can remove the keys
 	previous   votes // what the last check read
 	previousAt time.Time
 }
@@ -41,21 +42,26 @@ func newSweeper(m *Manager) *sweeper {
 
 // add has the keys of an ended lock checked for as long as one may remain.
 func (s *sweeper) add(c *chosenToken) {
-	left := &leftover{chosenToken: c}
-	if left.gone() {
+	if left := (&leftover{chosenToken: c}); !left.gone() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.leftovers = append(s.leftovers, left)
+		s.startLocked(s.interval)
+	}
+}
+
+// startLocked makes sure that a task is sweeping. A new one begins after delay.
+func (s *sweeper) startLocked(delay time.Duration) {
+	if s.running {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.leftovers = append(s.leftovers, left)
-	if !s.running {
-		s.running = true
-		s.m.tasks.Go(func() error {
-			for s.m.quorum.sleep(s.m.ctx, s.interval, nil) && s.sweep() {
-			}
-			return nil
-		})
-	}
+	s.running = true
+	s.m.tasks.Go(func() error {
+		for s.m.quorum.sleep(s.m.ctx, delay, nil) && s.sweep() {
+			delay = s.interval
+		}
+		return nil
+	})
 }
 
 // sweep checks all leftovers, and reports whether the task goes on.
@@ -78,8 +84,23 @@ func (s *sweeper) sweep() (more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leftovers = append(s.leftovers, due...)
-	s.running = len(s.leftovers) > 0
+	s.running = slices.ContainsFunc(s.leftovers, func(left *leftover) bool { return !left.onMajority })
+	if !s.running && len(s.leftovers) > 0 { // they may never expire, and must not keep a dropped manager alive
+		self := weak.Make(s)
+		time.AfterFunc(s.interval, func() { self.Value().resume() })
+	}
 	return s.running
+}
+
+// resume sweeps again, unless s is nil or the manager is closed.
+func (s *sweeper) resume() {
+	if s == nil || s.m.begin() != nil {
+		return
+	}
+	defer s.m.calls.leave()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.startLocked(0)
 }
 
 // mayRemainOn reports whether n may have the key, and can ever be told to release it.
@@ -88,12 +109,13 @@ func (left *leftover) mayRemainOn(n *node.Node) bool {
 }
 
 func (left *leftover) gone() bool {
-	return left.onMajority || left.lock.entry.Expired(time.Now()) || !left.m.quorum.any(left.mayRemainOn)
+	return left.lock.entry.Expired(time.Now()) || !left.m.quorum.any(left.mayRemainOn)
 }
 
 // check releases the keys that have no holder.
 func (left *leftover) check(interval time.Duration) {
 	m, l := left.m, left.lock
+	left.onMajority = false
 	if !m.quorum.any(func(n *node.Node) bool { return left.mayRemainOn(n) && n.Connected() }) {
 		return
 	}

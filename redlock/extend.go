@@ -113,7 +113,9 @@ func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 		if err == nil || !allowsRepair(c.lock, r.count()) || !c.lock.Valid() || outOfTime {
 			return err
 		}
-		timeout.hasty = r.hasTimedOut() // those nodes have had their time
+		if r.hasTimedOut() { // the silent nodes have had their time
+			timeout.deciding = 0
+		}
 		// A contender's failing attempt may occupy a node for a moment.
 		if !m.quorum.sleep(ctx, 1+jitter(backoff), nil) {
 			return err

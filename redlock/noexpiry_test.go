@@ -318,3 +318,19 @@ func TestNoExpiry_ReuseWhileDown(t *testing.T) {
 		require.Between(t, "commands for the cleanup", r.commandCount()-before, 1, 10)
 	})
 }
+
+// A key without expiry is removed from a node that returns while the token's next user holds the lock.
+func TestNoExpiry_OutlastsNextUser(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.Manager, "a", permanentJob...)
+		r.nodes[2].Kill()
+		r.mustUnlock(first)
+		next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
+		r.nodes[2].Start()
+		faketime.Advance(2 * cleanupTime)
+		r.mustUnlock(next)
+		faketime.Advance(2 * cleanupTime)
+		r.requireKeys("a", 0)
+	})
+}

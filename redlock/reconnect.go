@@ -25,8 +25,13 @@ func (r *round) shouldRetry(ctx context.Context) bool {
 	ping := node.Reconnect(&r.op)
 	reachable := false
 	for range 2 {
+		if q.newCalls.enter(ctx) != nil { // pings are exempt from the limits of the nodes' queues
+			return false
+		}
 		pings := q.send(ping)
-		if pings.overdue(ctx, time.Until(deadline), tally.reachKnown) {
+		timedOut := pings.overdue(ctx, time.Until(deadline), tally.reachKnown)
+		q.newCalls.leave()
+		if timedOut {
 			break
 		}
 		reachable = pings.count().won()

@@ -53,21 +53,20 @@ func (m *Manager) renew(l *Lock) {
 	op.Background = true
 	r := m.quorum.send(op)
 	l.lease.setRenewal(r)
-	timeout := m.cfg.timeouts(c.ttl)
-	if l.lease.outwaited {
-		m.scheduleIn(l, timeout.straggler) // a contender may have made the repair fail
-	} else {
-		m.scheduleIn(l, timeout.majority)
+	timeout := m.timeoutsFor(l, c.ttl)
+	if l.lease.outwaited { // and a contender may have made the repair fail
+		timeout.deciding = 0
 	}
+	m.scheduleIn(l, max(timeout.deciding, timeout.straggler))
 	r.when(tally.decided, func() { m.finishRenewal(c, r) })
 }
 
 // checkRenewal times out a renewal that the silent nodes would decide, so that the lock can be repaired.
-// By default it waits for a majority as long as the connections live: a late reply is still useful,
+// By default it waits for anything else as long as the connections live: a late reply is still useful,
 // and a retry would only queue behind it.
 func (m *Manager) checkRenewal(l *Lock, r *round) {
 	m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).straggler)
-	if m.cfg.NodeTimeout > 0 || r.count().majorityReplied() {
+	if m.cfg.NodeTimeout > 0 || r.count().majorityReplied() && isIntact(l) {
 		r.timeOut(time.Since(r.start).Round(time.Millisecond))
 	}
 }

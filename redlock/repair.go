@@ -10,9 +10,10 @@ import "github.com/redlock-go/redlock/internal/node"
 // since the last won round. After such a loss, someone else may have held the lock. The
 // round has waited for the other nodes, and dialed those that were down; see round.reopenLocked.
 func allowsRepair(l *Lock, t tally) bool {
-	intact := !l.entry.LostKeySince(l.lease.lastWonRound())
-	return t.won() || t.divided() && t.decided() && intact
+	return t.won() || t.divided() && t.decided() && isIntact(l)
 }
+
+func isIntact(l *Lock) bool { return !l.entry.LostKeySince(l.lease.lastWonRound()) }
 
 // repairAfter repairs the nodes that lacked the key in round r, including those that reply later.
 func (m *Manager) repairAfter(l *Lock, r *round) {

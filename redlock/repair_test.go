@@ -191,3 +191,14 @@ func TestRepair_BusyClient(t *testing.T) {
 		r.mustUnlock(lock)
 	})
 }
+
+// Waiting for a silent node leaves enough of the validity to repair and extend the lock.
+func TestRepair_LateExtend(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{TTL: 2 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[0].Pause()
+		faketime.Advance(time.Second)
+		r.mustExtend(lock, lock.TTL())
+	})
+}

@@ -14,9 +14,6 @@ const (
 	// maxShortSessions limits how often in a row a transport reconnects at once to a server that accepts
 	// the connection and then refuses a command.
 	maxShortSessions = 3
-
-	// firstReplyTime is how long a server that has just been connected gets for the commands that have waited.
-	firstReplyTime = time.Second
 )
 
 // A Session connects to a server and serves until that fails. It has worked if the server has replied
@@ -38,7 +35,6 @@ type Supervisor struct {
 	started   bool
 	waiting   []Command // for the next session
 	answering bool      // see NoteReply
-	resumedAt time.Time // when the last session was ready
 	outage    *Outage
 }
 
@@ -68,9 +64,9 @@ func (s *Supervisor) NoteReply() {
 	s.answering = true
 }
 
-// AnsweringLocked implements that method of [Transport].
+// AnsweringLocked reports whether NoteReply has been called for the attempt that is in progress.
 func (s *Supervisor) AnsweringLocked() bool {
-	return s.answering || time.Since(s.resumedAt) < firstReplyTime
+	return s.answering
 }
 
 // HoldLocked keeps c for the next session, or returns why it cannot be sent.
@@ -123,7 +119,6 @@ func (s *Supervisor) fail(cause error, start time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answering = false
-	s.resumedAt = time.Time{}
 	s.outage.FailLocked(cause, start)
 	s.passWaitingLocked(s.HoldLocked)
 }
@@ -132,7 +127,6 @@ func (s *Supervisor) fail(cause error, start time.Time) {
 func (s *Supervisor) ResumeLocked(t Transport) {
 	s.DropObsoleteLocked()
 	s.answering = false
-	s.resumedAt = time.Now()
 	s.outage.EndLocked()
 	s.passWaitingLocked(func(c Command) error { return t.SendLocked(c, Background) })
 }

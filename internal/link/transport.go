@@ -31,7 +31,7 @@ type Transport interface {
 	StatusLocked() Status
 
 	// AnsweringLocked reports whether the server has replied to an attempt to connect that is in
-	// progress or has just succeeded. The commands that have waited for it may then get replies soon.
+	// progress, or whose first commands have no replies yet. Those may then arrive soon.
 	AnsweringLocked() bool
 
 	// DropObsoleteLocked fails the queued commands that are [Request.Obsolete], as not sent.

@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
@@ -71,16 +70,15 @@ func (d *Transport) execAside(
 	return replies[len(prefix):], loginError(replies[:len(prefix)])
 }
 
-// distinct returns a dialer that refuses the connection that dial has returned before. A Dialer that has
+// distinct returns a dialer that refuses the connection that dial has just returned. A Dialer that has
 // only one may return it again, and it must be left to its first user.
-func distinct(dial link.Dialer) link.Dialer {
-	var previous atomic.Pointer[net.Conn]
+func (d *Transport) distinct(dial link.Dialer) link.Dialer {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		socket, err := dial(ctx, network, address)
 		if err != nil || !reflect.ValueOf(socket).Comparable() {
 			return socket, err
 		}
-		if last := previous.Swap(&socket); last != nil && *last == socket && socket != nil {
+		if last := d.lastDialed.Swap(&socket); last != nil && *last == socket && socket != nil {
 			return nil, errors.New("the Dialer returned a connection that is in use")
 		}
 		return socket, nil

@@ -28,7 +28,7 @@ type conn struct {
 	net.Conn
 	transport *Transport
 	server    link.Server
-	replied   bool // the server has replied to a command; only readLoop sets it
+	replied   bool // the server has replied to a command; readLoop sets it with transport.mu held
 
 	ctx context.Context // canceled when the connection ends
 	end context.CancelCauseFunc

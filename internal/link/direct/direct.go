@@ -4,6 +4,7 @@ package direct
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 
@@ -20,7 +21,8 @@ type Transport struct {
 	handler    link.Handler
 	ctx        context.Context // canceled by Close
 	subscriber *link.Subscriber
-	anyServer  bool // the address may be load-balanced, as that of Sentinels may
+	anyServer  bool                     // the address may be load-balanced, as that of Sentinels may
+	lastDialed atomic.Pointer[net.Conn] // since the last session; see distinct
 
 	// Only the supervisor's goroutine uses these.
 	barrier      barrier
@@ -34,10 +36,10 @@ type Transport struct {
 
 // New returns a transport that connects on first use.
 func New(cfg link.Config, handler link.Handler, mu *link.Mutex) *Transport {
-	if cfg.Dialer != nil {
-		cfg.Dialer = distinct(cfg.Dialer)
-	}
 	d := &Transport{cfg: cfg, handler: handler, mu: mu}
+	if cfg.Dialer != nil {
+		d.cfg.Dialer = d.distinct(cfg.Dialer)
+	}
 	d.Supervisor = link.NewSupervisor(handler, mu, d.runSession)
 	d.ctx = d.Context()
 	d.subscriber = link.NewSubscriber(d.ctx, new(atomic.Bool), d.subscriberClient)
@@ -69,6 +71,11 @@ func (d *Transport) StatusLocked() link.Status {
 	return link.Status{Connected: d.conn != nil, WillWrite: d.conn != nil && len(d.conn.buffered) > 0}
 }
 
+// AnsweringLocked implements [link.Transport].
+func (d *Transport) AnsweringLocked() bool {
+	return d.Supervisor.AnsweringLocked() || d.conn != nil && !d.conn.replied
+}
+
 // Subscribe implements [link.Transport].
 func (d *Transport) Subscribe(channels map[string]link.Notify) { d.subscriber.Subscribe(channels) }
 
@@ -87,6 +94,7 @@ func (d *Transport) Close() {
 
 // runSession is a [link.Session].
 func (d *Transport) runSession() (worked bool, err error) {
+	d.lastDialed.Store(nil)
 	c, err := d.connect()
 	if err != nil {
 		return false, err

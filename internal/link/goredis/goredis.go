@@ -142,6 +142,11 @@ func (t *Transport) StatusLocked() link.Status {
 	return link.Status{Connected: t.current != nil, Closed: closed}
 }
 
+// AnsweringLocked implements [link.Transport].
+func (t *Transport) AnsweringLocked() bool {
+	return t.Supervisor.AnsweringLocked() || t.current != nil && !t.current.worked
+}
+
 // DropObsoleteLocked implements [link.Transport].
 func (t *Transport) DropObsoleteLocked() {
 	t.Supervisor.DropObsoleteLocked()
