@@ -73,8 +73,8 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 	defer unreserve()
 	var rivals rivalTracker
 	for attempts := 1; ; attempts++ {
-		// An attempt that waits holds up its rivals, so only the last one waits for a slow node.
-		a.patient = rivals.repeats == maxSameRivals-1
+		// An attempt that waits holds up its rivals, so it waits for a slow node only once they seem to stay.
+		a.patient = rivals.repeats == 1
 		lock, err := a.attemptAndRecover(ctx)
 		if err == nil || a.last == nil {
 			return lock, err

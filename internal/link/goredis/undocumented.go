@@ -61,8 +61,10 @@ func execAside(ctx context.Context, via redis.UniversalClient, commands [][]stri
 		return err
 	}
 	pubsub := clone.Subscribe(ctx)
-	_ = pubsub.Ping(ctx) // connects
-	_ = pubsub.Close()
+	defer func() { _ = pubsub.Close() }()
+	if connectErr := pubsub.Ping(ctx); connectErr != nil && replies == nil {
+		return nil, connectErr
+	}
 	return replies, err
 }
 

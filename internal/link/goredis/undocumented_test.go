@@ -125,6 +125,10 @@ func TestUndocumented_ExecAside(t *testing.T) {
 		require.NoError(t, client.Ping(t.Context()).Err()) // connects the other pool
 		isInfo := func(c fakeredis.Command) bool { return c.Name == "INFO" }
 		require.Equal(t, "a later connection sends INFO", slices.ContainsFunc(server.Commands()[before:], isInfo), false)
+
+		server.Kill()
+		_, err := execAside(ctx, client, link.WitnessCommands)
+		require.Equal(t, "the error for a stopped server is a dial error", link.IsDialError(err), true)
 	})
 }
 
