@@ -42,17 +42,13 @@ func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
 		c.retirement = c.newRetirement()
 	}
 	current := c.retirement
-	retired := c.retire(ctx)
-	if retired.shouldRetry(ctx) {
-		retired = c.retire(ctx)
-	}
+	retired := retryOnce(ctx, func() *round { return c.retire(ctx) })
 	if t := retired.count(); !t.majorityReplied() && !t.rejected() {
 		m.unlist(l)
 		if first && m.calls.enter() {
-			m.tasks.Go(func() error {
+			m.tasks.Go(func() {
 				defer m.calls.leave()
 				c.keepRetiring(current)
-				return nil
 			})
 		}
 		return retired

@@ -56,11 +56,10 @@ func (s *sweeper) startLocked(delay time.Duration) {
 		return
 	}
 	s.running = true
-	s.m.tasks.Go(func() error {
+	s.m.tasks.Go(func() {
 		for s.m.quorum.sleep(s.m.ctx, delay, nil) && s.sweep() {
 			delay = s.interval
 		}
-		return nil
 	})
 }
 

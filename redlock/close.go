@@ -127,7 +127,7 @@ func (m *Manager) drainNodes(ctx context.Context) []string {
 // disconnect closes the nodes and then waits for the manager's tasks, which open nodes could still start.
 func (m *Manager) disconnect() {
 	closeNodes(m.quorum.nodes)
-	_ = m.tasks.Wait()
+	m.tasks.Wait()
 }
 
 func closeNodes(nodes []*node.Node) {

@@ -1,17 +1,13 @@
 package redlock
 
-import (
-	"sync"
-
-	"golang.org/x/sync/errgroup"
-)
+import "sync"
 
 const maxQueuedEvents = 1000
 
 // An eventQueue runs hooks and log calls in order on a goroutine of its own, so that the user's
 // code cannot delay a lock or a node. The goroutine exists only while there are events.
 type eventQueue struct {
-	tasks *errgroup.Group
+	tasks *sync.WaitGroup
 
 	mu     sync.Mutex
 	events []func() // guarded by mu; the first one is running
@@ -38,7 +34,7 @@ func (q *eventQueue) addLocked(event func()) {
 	}
 }
 
-func (q *eventQueue) run() error {
+func (q *eventQueue) run() {
 	q.mu.Lock()
 	for len(q.events) > 0 {
 		event := q.events[0]
@@ -49,5 +45,4 @@ func (q *eventQueue) run() error {
 		q.events = q.events[1:]
 	}
 	q.mu.Unlock()
-	return nil
 }

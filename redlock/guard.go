@@ -43,13 +43,12 @@ func (m *Manager) admitReachable(ctx context.Context) int {
 	defer cancel()
 	r := newRound(m.quorum)
 	for i, n := range m.quorum.nodes {
-		m.tasks.Go(func() error { // a user's client may ignore ctx
+		m.tasks.Go(func() { // a user's client may ignore ctx
 			result := &node.Result{Vote: node.Yes}
 			if err := n.Admit(ctx); err != nil {
 				result = node.Failure(err)
 			}
 			r.Receive(i, result)
-			return nil
 		})
 	}
 	return r.wait(ctx, fixedTimeout(admitTimeout), tally.complete).yes

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/wait"
@@ -45,7 +43,7 @@ type Manager struct {
 	cancel context.CancelFunc
 	closed chan struct{}  // closed when Close has finished
 	calls  *gate          // the calls in progress
-	tasks  errgroup.Group // the goroutines that outlive a call
+	tasks  sync.WaitGroup // the goroutines that outlive a call
 }
 
 // Open returns a Manager with default settings for the nodes at uris. Without uris it uses

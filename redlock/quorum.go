@@ -33,24 +33,18 @@ func newQuorum(ctx context.Context, nodes []*node.Node, reconnectTimeout time.Du
 }
 
 // send fans an operation out to all nodes. It does not block, and so needs no goroutines.
-func (q *quorum) send(op node.Op) *round {
-	r := newRound(q)
-	r.op = op
-	for i := range q.nodes {
-		r.sendTo(i, &r.op)
-	}
-	return r
-}
+func (q *quorum) send(op node.Op) *round { return q.sendWithHandoff(op, nil) }
 
 // sendWithHandoff is like send for a release. The handoff, which may be nil, follows it in the same write.
 func (q *quorum) sendWithHandoff(op node.Op, handoff *wait.Handoff) *round {
-	if handoff == nil {
-		return q.send(op)
-	}
 	r := newRound(q)
 	r.op = op
 	for i, n := range q.nodes {
-		n.Send(r.newCall(i, &r.op), handoff.Call())
+		if handoff == nil {
+			n.Send(r.newCall(i, &r.op))
+		} else {
+			n.Send(r.newCall(i, &r.op), handoff.Call())
+		}
 	}
 	return r
 }
@@ -58,17 +52,15 @@ func (q *quorum) sendWithHandoff(op node.Op, handoff *wait.Handoff) *round {
 // run sends an idempotent operation when there is room, and waits until the condition holds. If the
 // connections fail, it retries once.
 func (q *quorum) run(ctx context.Context, room limiter, op node.Op, t timeouts, until func(tally) bool) *round {
-	for retried := false; ; retried = true {
+	return retryOnce(ctx, func() *round {
 		if room.enter(ctx) != nil {
 			return newRound(q)
 		}
+		defer room.leave()
 		r := q.send(op)
 		r.wait(ctx, t, until)
-		room.leave()
-		if retried || !r.shouldRetry(ctx) {
-			return r
-		}
-	}
+		return r
+	})
 }
 
 // runOnAll runs an operation and waits for all nodes.

@@ -7,6 +7,14 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 )
 
+// retryOnce runs a round, and runs it again if it has failed for lack of connections that now work.
+func retryOnce(ctx context.Context, run func() *round) *round {
+	if r := run(); !r.shouldRetry(ctx) {
+		return r
+	}
+	return run()
+}
+
 // shouldRetry gives a call that reached no majority a second chance. The servers may be healthy while the
 // connections are still being made, or were dropped by a NAT without notice. It reports whether round r
 // failed for lack of working connections, and a majority has replied since.

@@ -47,17 +47,10 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 	if l.chosen != nil {
 		return l.chosen.release(ctx)
 	}
-	r := m.releaseRound(ctx, l)
-	if r.shouldRetry(ctx) {
-		r = m.releaseRound(ctx, l)
-	}
-	return m.concludeRelease(ctx, l, r)
-}
-
-// releaseRound sends the release and waits for the votes.
-func (m *Manager) releaseRound(ctx context.Context, l *Lock) *round {
-	defer m.leaveRelease(m.enterRelease(ctx))
-	return m.releaseAndWait(ctx, l, node.Release(l.entry), tally.decided)
+	return m.concludeRelease(ctx, l, retryOnce(ctx, func() *round {
+		defer m.leaveRelease(m.enterRelease(ctx))
+		return m.releaseAndWait(ctx, l, node.Release(l.entry), tally.decided)
+	}))
 }
 
 // releaseAndWait is like sendRelease, and waits until the condition holds.
@@ -126,7 +119,7 @@ func (m *Manager) lose(l *Lock, cause error) {
 	if errors.Is(cause, ErrExpired) && !releaseAtMaxHold {
 		m.forget(l) // the keys expire by themselves, unless another process has resumed the lock
 	}
-	m.tasks.Go(func() error {
+	m.tasks.Go(func() {
 		defer m.calls.leave()
 		if l.chosen != nil {
 			l.chosen.lose(cause)
@@ -135,7 +128,6 @@ func (m *Manager) lose(l *Lock, cause error) {
 		}
 		m.log.Warn("redlock: lock expired or was lost", "resource", l.Resource(), "carry", l.carry, "error", cause)
 		m.queueHook(m.hooks.Lost, l, cause)
-		return nil
 	})
 }
 

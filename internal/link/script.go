@@ -2,7 +2,7 @@ package link
 
 import (
 	"crypto/fips140"
-	"crypto/sha1"
+	"crypto/sha1" //nolint:gosec // Redis names scripts by their SHA-1
 	"encoding/hex"
 	"slices"
 	"strings"

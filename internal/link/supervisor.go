@@ -20,8 +20,8 @@ const (
 // to a command.
 type Session func() (worked bool, err error)
 
-// A Supervisor is the part of a transport that keeps it connected. It starts with the first command, runs one session after
-// another, and holds the commands that arrive in between.
+// A Supervisor is the part of a transport that keeps it connected. It starts with the first command, runs
+// one session after another, and holds the commands that arrive in between.
 type Supervisor struct {
 	handler Handler
 	session Session

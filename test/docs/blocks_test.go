@@ -126,7 +126,7 @@ func runShell(t *testing.T, line string) error {
 	}
 	shell := exec.CommandContext(t.Context(), "sh", "-c", line)
 	shell.Dir = root
-	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=", "GOFLAGS=-trimpath") // as the build cache has it
+	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=", "GOFLAGS=-trimpath")
 	out, err := shell.CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), wanted) {
 		return fmt.Errorf("%v\n%s", err, out)

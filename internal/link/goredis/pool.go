@@ -97,8 +97,9 @@ func (p pool) verdict(replies []link.Reply, err error) error {
 		return err
 	}
 	client, isBare := p.client.(*redis.Client)
-	toItself := isBare && replies[0].HasCode("MOVED ") && parseRedirect(&replies[0], client).address == client.Options().Addr
-	if toItself || replies[0].HasCode("READONLY") {
+	reply := &replies[0]
+	toItself := isBare && reply.HasCode("MOVED ") && parseRedirect(reply, client).address == client.Options().Addr
+	if toItself || reply.HasCode("READONLY") {
 		return errDemoted
 	}
 	return nil
