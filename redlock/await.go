@@ -72,15 +72,12 @@ func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) 
 	return false
 }
 
-// timeOut fails the nodes that have not voted. It spares one that would decide the round and is just
-// coming back, because nothing may be concluded from its silence.
+// timeOut fails the nodes that have not voted, and returns the tally.
 func (r *round) timeOut(after time.Duration) tally {
 	failures := make(votes, len(r.quorum.nodes))
-	divided := r.count().divided()
+	answering := make([]bool, len(r.quorum.nodes))
 	for i, n := range r.quorum.nodes {
-		if divided && n.Answering() {
-			continue
-		}
+		answering[i] = n.Answering()
 		missing := "no reply"
 		if !n.Connected() {
 			missing = "no connection"
@@ -90,9 +87,10 @@ func (r *round) timeOut(after time.Duration) tally {
 	r.mu.Lock()
 	r.timedOut = true
 	for i, failure := range failures {
-		if failure != nil {
-			r.countLocked(i, failure)
+		if answering[i] && r.slots[i].counted == nil {
+			r.tally.premature = true
 		}
+		r.countLocked(i, failure)
 	}
 	r.unlockAndSignal()
 	return r.count()

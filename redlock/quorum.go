@@ -78,6 +78,7 @@ func majority(total int) int { return total/2 + 1 }
 type tally struct {
 	total           int // all configured nodes, including those that are down
 	yes, no, failed int
+	premature       bool // a node has timed out while it was coming back, so its silence means nothing
 }
 
 func (t *tally) add(v node.Vote) {

@@ -65,9 +65,11 @@ func (m *Manager) renew(l *Lock) {
 // By default it waits for anything else as long as the connections live: a late reply is still useful,
 // and a retry would only queue behind it.
 func (m *Manager) checkRenewal(l *Lock, r *round) {
-	m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).straggler)
-	if m.cfg.NodeTimeout > 0 || r.count().majorityReplied() && isIntact(l) {
+	mayRepair := r.count().majorityReplied() && isIntact(l) && !m.quorum.any((*node.Node).Answering)
+	if m.cfg.NodeTimeout > 0 || mayRepair {
 		r.timeOut(time.Since(r.start).Round(time.Millisecond))
+	} else {
+		m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).straggler)
 	}
 }
 

@@ -10,7 +10,7 @@ import "github.com/redlock-go/redlock/internal/node"
 // since the last won round. After such a loss, someone else may have held the lock. The
 // round has waited for the other nodes, and dialed those that were down; see round.reopenLocked.
 func allowsRepair(l *Lock, t tally) bool {
-	return t.won() || t.divided() && t.decided() && isIntact(l)
+	return t.won() || t.divided() && t.decided() && !t.premature && isIntact(l)
 }
 
 func isIntact(l *Lock) bool { return !l.entry.LostKeySince(l.lease.lastWonRound()) }

@@ -202,3 +202,16 @@ func TestRepair_LateExtend(t *testing.T) {
 		r.mustExtend(lock, lock.TTL())
 	})
 }
+
+// A renewed lock on a bare majority is repaired although one of its nodes keeps reconnecting and holds back writes.
+func TestRepair_PausedWrites(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[2].Kill()
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		defer pauseWrites(r.nodes[1])()
+		r.nodes[2].Start()
+		faketime.Advance(3 * lock.TTL())
+		require.NoError(t, lock.Err())
+	})
+}

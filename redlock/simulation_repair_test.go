@@ -121,7 +121,7 @@ func TestSimulation_SlowNode(t *testing.T) {
 			require.NoError(t, lock.Err())
 			r.requireKeys("a", len(r.nodes))
 			r.mustUnlock(lock)
-			faketime.Advance(2 * cleanupTime) // a slow node's key with a caller-chosen token is checked twice
+			faketime.Advance(15 * time.Second) // for the keys of a caller-chosen token to expire too
 			r.requireKeys("a", 0)
 		})
 	})

@@ -27,7 +27,11 @@ func (e *quarantineError) Error() string {
 // check returns an error while the server is quarantined.
 func (q *quarantine) check(n *Node, exec link.Exec) error {
 	args := []string{"1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix}
-	replies, err := exec(append([]string{"EVALSHA", admitScript.Digest}, args...))
+	// An ACL that denies EVAL must fail now, or nobody would notice it before the server's next restart.
+	replies, err := exec([]string{"EVAL", "return 1", "0", ""}, append([]string{"EVALSHA", admitScript.Digest}, args...))
+	if err == nil && replies[0].Kind != link.KindError {
+		replies = replies[1:]
+	}
 	if err == nil && replies[0].HasCode("NOSCRIPT") {
 		replies, err = exec(append([]string{"EVAL", admitScript.Source}, args...))
 	}
