@@ -24,6 +24,8 @@ linters:
             - "**/internal/link/*.go"
             - "**/internal/link/*/*.go"
             - "**/internal/node/*.go"
+            - "**/internal/permits/*.go"
+            - "**/internal/queue/*.go"
             - "**/internal/scripts/*.go"
             - "**/internal/settings/*.go"
             - "**/internal/wait/*.go"
@@ -34,10 +36,13 @@ linters:
             - github.com/redis/go-redis/v9
             - github.com/redlock-go/redlock/internal/link
             - github.com/redlock-go/redlock/internal/node
+            - github.com/redlock-go/redlock/internal/permits
+            - github.com/redlock-go/redlock/internal/queue
             - github.com/redlock-go/redlock/internal/scripts
             - github.com/redlock-go/redlock/internal/settings
             - github.com/redlock-go/redlock/internal/wait
             - golang.org/x/sync/errgroup
+            - golang.org/x/sync/semaphore
     errcheck:
       exclude-functions:
         - fmt.Fprint

@@ -8,9 +8,6 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// minBatch is how many resources LockAll tries at once after it has had to wait.
-const minBatch = 2
-
 // A Group holds the locks on several resources. It is safe for concurrent use.
 //
 // A nil or zero Group, as a mock may return it, has ended, and returns [redlock.ErrNotHeld].
@@ -38,32 +35,51 @@ func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts .
 	}
 	resources = slices.Compact(slices.Sorted(slices.Values(resources)))
 	opts = withOptions(opts, redlock.WithAutoRenew())
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // frees the contexts that advance derives
 	g := &Group{locks: make([]*redlock.Lock, 0, len(resources))}
-	for batch := len(resources); len(g.locks) < len(resources); {
-		missing := resources[len(g.locks):]
-		waited, err := g.advance(ctx, m, missing[:min(batch, len(missing))], opts)
-		// What follows a resource that is taken is acquired in vain, so start small again after a wait.
-		batch *= 2
-		if waited {
-			batch = minBatch
-		}
-		if lost := g.Err(); lost != nil && !errors.Is(err, redlock.ErrClosed) {
-			err = lost
-		}
-		if err != nil {
-			_ = g.Unlock(ctx)
-			return nil, err
-		}
+	err := g.acquire(ctx, m, resources, opts)
+	if lost := g.Err(); lost != nil && !errors.Is(err, redlock.ErrClosed) {
+		err = lost
+	}
+	if err != nil {
+		_ = g.Unlock(ctx)
+		return nil, err
 	}
 	return g, nil
 }
 
-// advance acquires the missing resources up to and including the first one that it has to wait for.
-func (g *Group) advance(
+// acquire adds the resources to the group, in order.
+func (g *Group) acquire(ctx context.Context, m *redlock.Manager, resources []string, opts []redlock.LockOption) error {
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watched := 0 // the number of locks whose end cancels waiting
+	for batch := len(resources); len(g.locks) < len(resources); {
+		missing := resources[len(g.locks):]
+		all, err := g.acquireFree(ctx, m, missing[:min(batch, len(missing))], opts)
+		if err != nil {
+			return err
+		}
+		if all {
+			batch *= 2
+			continue
+		}
+		for _, lock := range g.locks[watched:] {
+			context.AfterFunc(lock.Context(waiting), cancel)
+		}
+		watched = len(g.locks)
+		lock, err := m.Lock(waiting, resources[len(g.locks)], opts...)
+		if err != nil {
+			return err
+		}
+		g.locks = append(g.locks, lock)
+		batch = 1 // what follows a resource that is taken is acquired in vain, so start small again
+	}
+	return nil
+}
+
+// acquireFree adds the resources before the first one that is taken, and reports whether those are all.
+func (g *Group) acquireFree(
 	ctx context.Context, m *redlock.Manager, missing []string, opts []redlock.LockOption,
-) (waited bool, err error) {
+) (all bool, err error) {
 	ifFree := withOptions(opts, redlock.WithWait(0), redlock.WithoutBarging())
 	locks := make([]*redlock.Lock, len(missing))
 	errs := inParallel(len(missing), func(i int) (err error) {
@@ -73,7 +89,7 @@ func (g *Group) advance(
 	blocked := slices.Index(locks, nil)
 	if blocked < 0 {
 		g.locks = append(g.locks, locks...)
-		return false, nil
+		return true, nil
 	}
 	g.locks = append(g.locks, locks[:blocked]...)
 	_ = unlockAll(ctx, locks[blocked:])
@@ -83,12 +99,7 @@ func (g *Group) advance(
 			return false, err
 		}
 	}
-	lock, err := m.Lock(g.Context(ctx), missing[blocked], opts...)
-	if err != nil {
-		return true, err
-	}
-	g.locks = append(g.locks, lock)
-	return true, nil
+	return false, nil
 }
 
 // DoAll is like [redlock.Manager.Do] for several resources. It acquires them as [LockAll] does.

@@ -3,6 +3,7 @@ package recipes_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -64,6 +65,36 @@ func TestLockAll_Cost(t *testing.T) {
 		require.NoError(t, errOf(recipes.LockAll(t.Context(), n.manager(), resources, redlock.WithTTL(time.Minute))))
 		require.Between(t, "requests", len(n.nodes[0].Commands()), size, 16*size)
 	})
+}
+
+// Waiting for one resource after another takes a constant amount of memory for each.
+func TestLockAll_Memory(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const size = 300
+		var resources []string
+		for i := range size {
+			resources = append(resources, fmt.Sprintf("r%03d", i))
+			ttl := time.Duration(i+1) * 20 * time.Millisecond
+			n.each(func(node *fakeredis.Node) { node.Set(resources[i], fmt.Sprintf("%032x@other", i), ttl) })
+		}
+		n.hold("z")
+		m := n.manager()
+		before := heapInUse()
+		done := background(func() error {
+			return errOf(recipes.LockAll(timeout(t, 9*time.Second), m, append(resources, "z"), redlock.WithTTL(time.Minute)))
+		})
+		faketime.Sleep(8 * time.Second)
+		require.Equal(t, "len(Held)", len(m.Held()), size)
+		require.Between(t, "bytes for each resource, with the servers' logs", (heapInUse()-before)/size, 1, 30<<10)
+		require.ErrorIs(t, <-done, redlock.ErrTaken)
+	})
+}
+
+func heapInUse() int {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int(stats.HeapAlloc)
 }
 
 // A failed call holds nothing.

@@ -227,6 +227,77 @@ func TestSemaphore_ExpiredPermits(t *testing.T) {
 	})
 }
 
+// During a rollout to more permits, both sizes work, the new permits are used, and nobody spins.
+func TestSemaphore_Resized(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const length, job = 2 * time.Second, 50 * time.Millisecond
+		ctx := timeout(t, length)
+		jobs := map[int]*atomic.Int64{4: {}, 8: {}}
+		var workers sync.WaitGroup
+		for size, done := range jobs {
+			s := semaphore(t, n.manager(), size)
+			for range 10 {
+				workers.Go(func() {
+					for s.Do(ctx, work(job)) == nil {
+						done.Add(1)
+					}
+				})
+			}
+		}
+		workers.Wait()
+		const possible = int64(8 * length / job)
+		require.Between(t, "jobs with 4 permits", jobs[4].Load(), 10, possible/2)
+		require.Between(t, "all jobs", jobs[4].Load()+jobs[8].Load(), possible*7/10, possible)
+		require.Between(t, "requests", int64(len(n.nodes[0].Commands())), 1, 12*possible)
+	})
+}
+
+// The waiters of many full semaphores do not delay a call for another.
+func TestSemaphore_ManyFull(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		m := n.manager()
+		ctx, stop := context.WithCancel(t.Context())
+		var waiters sync.WaitGroup
+		var s *recipes.Semaphore
+		for i := range 300 {
+			var err error
+			s, err = recipes.NewSemaphore(m, fmt.Sprint("s", i), 1)
+			require.NoError(t, err)
+			n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s", i, ":0"), "another's", time.Hour) })
+			own := s
+			waiters.Go(func() { _, _ = own.Acquire(ctx) })
+		}
+		for range 10 {
+			faketime.Sleep(20 * time.Millisecond)
+			start := time.Now()
+			require.ErrorIs(t, errOf(s.TryAcquire(t.Context())), redlock.ErrTaken)
+			require.Between(t, "duration of TryAcquire", time.Since(start), 0, 3*roundTrip)
+		}
+		stop()
+		waiters.Wait()
+	})
+}
+
+// When Do returns, the next waiter has been woken, so the process may exit without Close.
+func TestSemaphore_ExitAfterDo(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		var next <-chan error
+		require.NoError(t, semaphore(t, n.manager(), 1).Do(t.Context(), func(context.Context, *redlock.Lock) error {
+			next = background(func() error { return semaphore(t, n.manager(), 1).Do(t.Context(), work(0)) })
+			faketime.Sleep(20 * roundTrip)
+			return nil
+		}))
+		start := time.Now()
+		holder := n.nodes[0].Conns()[0]
+		n.each(func(node *fakeredis.Node) {
+			node.OnCommand(func(c fakeredis.Command) fakeredis.Action { return fakeredis.Action{Drop: c.Conn == holder} })
+		})
+		require.NoError(t, <-next)
+		require.Between(t, "time until the next job has ended", time.Since(start), 0, 4*roundTrip)
+		n.each(func(node *fakeredis.Node) { node.OnCommand(nil) })
+	})
+}
+
 // Do calls its function as Manager.Do does.
 func TestSemaphore_Callback(t *testing.T) { testCallback(t, withPermit) }
 

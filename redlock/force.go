@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
-	"github.com/redlock-go/redlock/internal/wait"
+	"github.com/redlock-go/redlock/internal/queue"
 )
 
 // ForceUnlock releases resource, whoever holds it. It reads the tokens on all nodes and releases
@@ -54,7 +54,7 @@ func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, fail
 		op := node.Delete(key, found.Token)
 		returned := new(atomic.Bool)
 		op.TooLate = returned.Load // the token may be used again afterwards
-		r := m.quorum.sendWithHandoff(op, wait.ForcedHandoff(key))
+		r := m.quorum.sendWithHandoff(op, m.queues.Released(queue.ID{Key: key}))
 		if l := m.held.valid(key); l != nil && l.Token() == found.Token {
 			m.lose(l, ErrLost)
 		}

@@ -17,7 +17,7 @@ func (m *Manager) Inspect(ctx context.Context, resource string) (state State, er
 		keys := m.read(ctx, key)
 		state = m.newState(resource, keys)
 		if keys.tally().majorityReplied() {
-			state.Waiters, state.Waiting = m.waiters.Waiters(ctx, key)
+			state.Waiters, state.Waiting = m.listWaiters(ctx, key)
 		}
 		return keys
 	})
@@ -27,6 +27,19 @@ func (m *Manager) Inspect(ctx context.Context, resource string) (state State, er
 // read returns each node's view of key.
 func (m *Manager) read(ctx context.Context, key string) votes {
 	return m.quorum.runOnAll(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
+}
+
+// listWaiters returns the owners of the first waiters for the lock on key or its permits, in order, and
+// the number of all. It returns none if no majority of the nodes replies.
+func (m *Manager) listWaiters(ctx context.Context, key string) (owners []string, total int) {
+	r := m.quorum.send(node.Waiters(key))
+	if !r.wait(ctx, m.adviceTimeouts(), tally.decided).won() {
+		return nil, 0
+	}
+	lists := slices.DeleteFunc(r.votes(), func(r *node.Result) bool { return r.Vote != node.Yes })
+	slices.SortFunc(lists, func(a, b *node.Result) int { return cmp.Compare(a.Advice.Waiting, b.Advice.Waiting) })
+	typical := lists[len(lists)/2].Advice
+	return typical.Owners, typical.Waiting
 }
 
 func (m *Manager) newState(resource string, keys votes) State {

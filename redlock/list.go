@@ -188,7 +188,7 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []List
 		reads.Go(func() error {
 			locks[i] = l.describe(resource, l.read(ctx, key))
 			if queued[key] {
-				locks[i].Waiters, locks[i].Waiting = l.m.waiters.Waiters(ctx, key)
+				locks[i].Waiters, locks[i].Waiting = l.m.listWaiters(ctx, key)
 			}
 			return nil
 		})

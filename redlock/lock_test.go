@@ -24,14 +24,17 @@ func TestLock_TokenPerAttempt(t *testing.T) {
 		_, err := r.Lock(withTimeout(t, time.Minute), "a", redlock.WithAttempts(4))
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		seen := make(map[string]bool)
+		attempts := 0
 		for _, c := range r.nodes[0].Commands() {
 			for _, arg := range c.Args {
 				if token := regexp.MustCompile(`^[0-9a-f]{32}@`).FindString(arg); token != "" { // 128 bits
 					seen[token] = true
+					attempts++
 				}
 			}
 		}
-		require.Equal(t, "tokens of four attempts", len(seen), 4)
+		requireAtLeast(t, "attempts", attempts, 4)
+		require.Equal(t, "different tokens", len(seen), attempts)
 	})
 }
 

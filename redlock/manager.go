@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/permits"
+	"github.com/redlock-go/redlock/internal/queue"
 	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/wait"
 )
@@ -32,12 +34,14 @@ type Manager struct {
 	events    *eventQueue
 	quorum    *quorum
 	held      *lockTable
+	queues    *queue.Client
 	waiters   *wait.Room
 	scheduler *scheduler
 	sweeper   *sweeper
 	finalizer *finalizer
 
-	tokensInUse sync.Map // see acquisition.reserveToken
+	tokensInUse  sync.Map // see acquisition.reserveToken
+	permitClaims permits.Claims
 
 	ctx    context.Context // canceled when Close starts
 	cancel context.CancelFunc
@@ -86,6 +90,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	m.events = &eventQueue{tasks: &m.tasks}
 	m.scheduler = newScheduler(func(l *Lock) { l.m.onDue(l) }) // its timer must not keep an idle manager alive
 	m.quorum = newQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
+	m.queues = queue.NewClient(m.quorum.nodes, cfg.Owner)
 	m.waiters = m.newRoom()
 	m.sweeper = newSweeper(m)
 	m.finalizer = &finalizer{nodes: m.quorum.nodes, scheduler: m.scheduler}

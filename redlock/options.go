@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/settings"
-	"github.com/redlock-go/redlock/internal/wait"
 )
 
 // An Option configures a [Manager] with something that a file cannot express. See also [Config].
@@ -198,7 +198,7 @@ func (o *lockOptions) parse(cfg *Config, resource string, opts []LockOption) (er
 	o.check.that(o.ttl >= 0, "ttl", "expected 0 (the default) or more, got %v", o.ttl)
 	o.check.that(o.attempts >= 0, "attempts", "expected 0 (the default) or more, got %d", o.attempts)
 	if o.permits > 0 && o.check.err == nil {
-		_, err = cfg.key(wait.PermitKey(resource, o.permits-1))
+		_, err = cfg.key(permits.Key(resource, o.permits-1))
 		o.check.add(err)
 	}
 	if o.noExpiry {

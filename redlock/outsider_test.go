@@ -8,6 +8,7 @@ import (
 	mathrand "math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -32,9 +33,13 @@ func refuseQueues(r *rig, refusal string) {
 	})
 }
 
+// redis6Refusal is the reply of a script that returns the error of redis.pcall.
+const redis6Refusal = "@user_script: 14: The user executing the script can't run this command or subcommand"
+
 var refusals = map[string]func(*rig){
 	"keys":     func(r *rig) { refuseQueues(r, "NOPERM this user has no permissions to access one of the keys") },
 	"proxy":    func(r *rig) { refuseQueues(r, "CROSSSLOT Keys in request don't hash to the same slot") },
+	"Redis 6":  func(r *rig) { refuseQueues(r, redis6Refusal) },
 	"unusual":  func(r *rig) { refuseQueues(r, "ERR not supported") },
 	"commands": func(r *rig) { each(r.nodes, func(n *fakeredis.Node) { n.Deny("zrem") }) },
 }
@@ -50,7 +55,7 @@ func TestFallback_Notifies(t *testing.T) {
 				held := r.mustLock(r.Manager, "a", opts...)
 				next := enqueue(r, 1, opts...)[0]
 				faketime.Advance(2 * time.Second)
-				handOver(r, held, next, 2*rtt)
+				handOver(r, held, next, time.Duration(2+len(opts))*rtt) // a permit takes a survey
 			})
 		})
 	}
@@ -59,15 +64,17 @@ func TestFallback_Notifies(t *testing.T) {
 // A refusal is logged once, and the queue is used once it is allowed.
 func TestFallback_Recovers(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
+	forEachCase(t, 1, rarePolling, map[string]func(*rig){
+		"keys": refusals["keys"], "Redis 6": refusals["Redis 6"],
+	}, func(t *testing.T, r *rig, refuse func(*rig)) {
 		var log strings.Builder
 		m := r.newManager(rarePolling, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		refusals["keys"](r)
+		refuse(r)
 		r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
 		go func() { _, _ = m.Lock(t.Context(), "a") }()
 		faketime.Advance(time.Minute)
 		r.clearFaults(0)
-		faketime.Advance(32 * time.Second)
+		faketime.Advance(maxStall)
 		state, err := r.Inspect(t.Context(), "a")
 		require.NoError(t, err)
 		require.Equal(t, "state.Waiting", state.Waiting, 1)
@@ -77,27 +84,24 @@ func TestFallback_Recovers(t *testing.T) {
 	})
 }
 
-// Without the queue, nobody starves: neither a distant process nor one beside a manager with many callers.
-func TestFallback_NoStarvation(t *testing.T) {
+// Without the queue, a manager with many callers does not keep the lock from a process at the same distance.
+func TestFallback_Turns(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{"lock": nil, "permits": {redlock.WithPermits(2)}} {
 		t.Run(name, func(t *testing.T) {
 			forEachCase(t, 3, redlock.Config{}, refusals, func(t *testing.T, r *rig, refuse func(*rig)) {
 				r.setRoundTrip(rtt / 4)
+				each(r.nodes, func(n *fakeredis.Node) { n.SetJitter(rtt / 16) })
 				refuse(r)
 				c := &contest{r: r, hold: 20 * time.Millisecond}
 				ctx := withTimeout(t, 6*time.Second)
 				for range 4 {
 					c.loop(ctx, r.Manager, opts...)
 				}
-				near := c.loop(ctx, r.newProcess(redlock.Config{}).Manager, opts...)
-				p := r.newProcess(redlock.Config{})
-				p.setDistance(4 * time.Millisecond)
-				far := c.loop(ctx, p.Manager, opts...)
+				other := c.loop(ctx, r.newManager(redlock.Config{}), opts...)
 				c.loops.Wait()
 				requireAtLeast(t, "turns", c.turns.Load(), 200)
-				requireAtLeast(t, "turns of the near process", near.Load(), 5)
-				requireAtLeast(t, "turns of the far process", far.Load(), 3)
+				requireAtLeast(t, "turns of the other process", other.Load(), 30)
 			})
 		})
 	}
@@ -110,10 +114,8 @@ type outsider struct {
 	turns  atomic.Int64
 }
 
-func newOutsider(r *rig, distance, hold time.Duration) *outsider {
-	host := r.net.NewHost()
-	host.Path(r.nodes[0]).SetDelay(distance/2, distance/2)
-	return &outsider{client: r.newClient(redis.Options{Dialer: host.DialContext}), hold: hold}
+func newOutsider(r *rig, hold time.Duration) *outsider {
+	return &outsider{client: r.newClient(redis.Options{}), hold: hold}
 }
 
 // try holds the lock once if it is free.
@@ -139,11 +141,13 @@ func (o *outsider) poll(ctx context.Context, rest time.Duration) {
 	}
 }
 
-// A distant process of an earlier version gets turns while the queue is never empty.
+// A process of an earlier version at the same distance gets turns while the queue is never empty.
 func TestOutsider_Subscriber(t *testing.T) {
 	t.Parallel()
 	for _, processes := range []int{1, 4} {
 		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+			r.setRoundTrip(rtt)
+			r.nodes[0].SetJitter(rtt / 4)
 			c := &contest{r: r, hold: 20 * time.Millisecond}
 			ctx := withTimeout(t, 10*time.Second)
 			for range processes {
@@ -151,7 +155,7 @@ func TestOutsider_Subscriber(t *testing.T) {
 				c.loop(ctx, m)
 				c.loop(ctx, m)
 			}
-			old := newOutsider(r, 20*time.Millisecond, c.hold)
+			old := newOutsider(r, c.hold)
 			releases := old.client.Subscribe(ctx, "redlock:released:0:a")
 			defer releases.Close()
 			for ctx.Err() == nil {
@@ -160,90 +164,34 @@ func TestOutsider_Subscriber(t *testing.T) {
 				}
 			}
 			c.loops.Wait()
-			requireAtLeast(t, fmt.Sprintf("turns of the outsider beside %d processes", processes), old.turns.Load(), 3)
-			requireAtLeast(t, "turns of the queue", c.turns.Load(), 200)
+			requireAtLeast(t, fmt.Sprintf("turns of the outsider beside %d processes", processes), old.turns.Load(), 40)
+			requireAtLeast(t, "turns of the queue", c.turns.Load(), 40)
 		})
 	}
 }
 
-// A library that only polls gets turns while the queue is never empty, once it has been seen.
-func TestOutsider_Poller(t *testing.T) {
+// Beside a library that only polls, a waiter gets about as many turns as another client of that library.
+func TestOutsider_Pollers(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		c := &contest{r: r, hold: 50 * time.Millisecond}
-		ctx := withTimeout(t, 20*time.Second)
-		poller := newOutsider(r, rtt, c.hold)
-		c.loops.Go(func() { poller.poll(ctx, 300*time.Millisecond) })
-		faketime.Advance(10 * rtt)
-		for range 3 {
-			c.loop(ctx, r.newProcess(redlock.Config{}).Manager)
+	forEachCase(t, 1, redlock.Config{}, map[string]time.Duration{
+		"short holds": 50 * time.Millisecond, "long holds": 3 * time.Second,
+	}, func(t *testing.T, r *rig, hold time.Duration) {
+		const rest = 20 * time.Millisecond
+		ctx := withTimeout(t, 200*max(hold, 200*time.Millisecond))
+		pollers := []*outsider{newOutsider(r, hold), newOutsider(r, hold), newOutsider(r, hold)}
+		var loops sync.WaitGroup
+		each(pollers, func(o *outsider) { loops.Go(func() { o.poll(ctx, rest) }) })
+		var own, theirs int64
+		for ; ctx.Err() == nil; faketime.Sleep(rest) {
+			if lock, err := r.Lock(ctx, "a"); err == nil {
+				own++
+				faketime.Sleep(hold)
+				require.NoError(t, lock.Unlock(t.Context()))
+			}
 		}
-		c.loops.Wait()
-		requireAtLeast(t, "turns of the poller", poller.turns.Load(), 4)
-		requireAtLeast(t, "turns of the queue", c.turns.Load(), 250)
-	})
-}
-
-// A waiter finds the gaps between the holds of a library that announces no release.
-func TestOutsider_SilentHolder(t *testing.T) {
-	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		ctx, stop := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			newOutsider(r, rtt/2, 20*time.Millisecond).poll(ctx, 0)
-		}()
-		for range 5 {
-			faketime.Advance(2 * time.Second)
-			require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(4*time.Second)))
-		}
-		stop()
-		<-done
-	})
-}
-
-// Repeated offers and local releases do not prolong a pause.
-func TestOutsider_PauseEnds(t *testing.T) {
-	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *rig, *contest){
-		"impatient process": func(ctx context.Context, r *rig, c *contest) {
-			c.loop(ctx, r.newManager(redlock.Config{}), redlock.WithWait(100*time.Millisecond))
-		},
-		"local TryLock": func(ctx context.Context, r *rig, c *contest) {
-			c.loops.Go(func() {
-				for ; ctx.Err() == nil; faketime.Sleep(100 * time.Millisecond) {
-					if lock, err := r.TryLock(ctx, "a"); err == nil {
-						if err := lock.Unlock(context.Background()); err != nil {
-							t.Errorf("Unlock = %v, want nil", err)
-						}
-					}
-				}
-			})
-		},
-	}, func(t *testing.T, r *rig, disturb func(context.Context, *rig, *contest)) {
-		r.setRoundTrip(rtt)
-		r.nodes[0].Set("a", "another library's", 500*time.Millisecond)
-		c := &contest{r: r, hold: 20 * time.Millisecond}
-		ctx := withTimeout(t, 10*time.Second)
-		c.loop(ctx, r.Manager)
-		faketime.Advance(100 * time.Millisecond)
-		disturb(ctx, r, c)
-		c.loops.Wait()
-		requireAtLeast(t, "turns of a possible 400", c.turns.Load(), 300)
-	})
-}
-
-// A holder with a token of its own choice is not taken for another library.
-func TestOutsider_GivenToken(t *testing.T) {
-	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		held := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
-		c := &contest{r: r, hold: 10 * time.Millisecond}
-		c.loop(withTimeout(t, 5*time.Second), r.Manager)
-		faketime.Advance(time.Second)
-		r.mustUnlock(held)
-		c.loops.Wait()
-		requireAtLeast(t, "turns of a possible 400", c.turns.Load(), 399)
+		loops.Wait()
+		each(pollers, func(o *outsider) { theirs += o.turns.Load() })
+		requireAtLeast(t, "turns of the pollers", theirs, 20)
+		requireAtLeast(t, "turns of the waiter", own, theirs/int64(len(pollers))/2) // half, because it is a matter of chance
 	})
 }

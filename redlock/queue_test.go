@@ -74,7 +74,7 @@ func behindEachHolder(t *testing.T, f func(t *testing.T, r *rig, held *redlock.L
 // handOver releases held, and returns the lock of next if that gets it in time.
 func handOver(r *rig, held *redlock.Lock, next queued, limit time.Duration) *redlock.Lock {
 	r.t.Helper()
-	faketime.Advance(5 * rtt) // the last handoff may have caused polls
+	faketime.Advance(5 * rtt) // a new first waiter may still be subscribing
 	go func() { _ = held.Unlock(context.Background()) }()
 	return requireTurn(r, next, limit)
 }
@@ -91,8 +91,8 @@ func requireTurn(r *rig, next queued, limit time.Duration) *redlock.Lock {
 	}
 }
 
-// handOverTime is what a handoff may take: two round trips, and one for a poll that is in flight.
-// A permit is offered only once its release is confirmed, and its poll includes a survey.
+// handOverTime is what a handoff may take: a round trip for the release and the wake-up, one for the attempt,
+// and one for a retry that is in flight. An attempt for a permit starts with a survey.
 func handOverTime(opts []redlock.LockOption) time.Duration {
 	return time.Duration(1+2*len(opts)) * rtt
 }
@@ -102,34 +102,14 @@ func TestQueue_Order(t *testing.T) {
 	t.Parallel()
 	behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 		for _, next := range enqueue(r, 12, opts...) {
-			faketime.Advance(300 * time.Millisecond) // some poll meanwhile
+			faketime.Advance(300 * time.Millisecond) // some renew their entries meanwhile
 			held = handOver(r, held, next, handOverTime(opts))
 		}
 	})
 }
 
-// The offer of a permit may be slower than the notification of its release. The order holds.
-func TestQueue_LateOffer(t *testing.T) {
-	t.Parallel()
-	bubble(t, 1, rarePolling, func(_ *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		permit := redlock.WithPermits(1)
-		holder := r.newProcess(rarePolling)
-		held := r.mustLock(holder.Manager, "a", permit)
-		all := enqueue(r, 3, permit)
-		holder.setDistance(20 * rtt)
-		all[1].setDistance(10 * rtt)
-		for _, next := range all {
-			go func(held *redlock.Lock) { _ = held.Unlock(context.Background()) }(held)
-			held = requireTurn(r, next, time.Second)
-			if next.process == all[0].process {
-				faketime.Advance(33 * rtt) // by now the second would have lost to a late offer, and not yet rejoined
-			}
-		}
-	})
-}
-
-// Canceled waiters cost nothing, and killed ones a round trip however many they are.
+// Waiters that are gone cost a round trip however many they are. Only a killed one that was listening
+// for the release itself costs the rest of its lease.
 func TestQueue_GoneWaiters(t *testing.T) {
 	t.Parallel()
 	for name, fate := range map[string]func(queued){
@@ -138,13 +118,17 @@ func TestQueue_GoneWaiters(t *testing.T) {
 		"closed":   func(q queued) { _ = q.Close(context.Background()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
+			behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
 				all := enqueue(r, 12, opts...)
 				for _, q := range all[:10] {
 					fate(q)
 				}
 				faketime.Advance(5 * rtt)
-				held = handOver(r, held, all[10], handOverTime(opts)+rtt)
+				limit := handOverTime(opts) + rtt
+				if strings.HasSuffix(t.Name(), "killed/lock/uncontended_holder") {
+					limit = maxStall
+				}
+				held = handOver(r, held, all[10], limit)
 				handOver(r, held, all[11], handOverTime(opts))
 			})
 		})
@@ -187,7 +171,7 @@ func TestQueue_FrozenWaiters(t *testing.T) {
 	})
 }
 
-// A frozen waiter is also removed if every other caller gives up before its first poll.
+// A frozen waiter is also removed if every other caller gives up before its first renewal.
 func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 	t.Parallel()
 	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
@@ -205,32 +189,44 @@ func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 	})
 }
 
-// If the offer that follows a reset has no effect either, the next reset does not wait for a periodic poll.
-func TestQueue_OfferLostAfterReset(t *testing.T) {
+// If the queue is deleted under load, every caller keeps getting turns.
+func TestQueue_DeletedUnderLoad(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
-		n := r.nodes[0]
-		held := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
-		enqueue(r, 1)[0].freeze()
-		queue := queueKeys(n)[0]
-		frozen := strings.Fields(n.Do("ZRANGE", queue, "0", "0"))[2]
-		live := enqueue(r, 1)[0]
-		r.mustUnlock(held)
-		for start := time.Now(); strings.Contains(n.Do("ZRANGE", queue, "0", "-1"), frozen); {
-			require.Between(t, "elapsed time", time.Since(start), 0, 1500*time.Millisecond)
-			faketime.Advance(time.Millisecond)
+	forEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
+		"lock": nil, "permits": {redlock.WithPermits(7)},
+	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		r.setRoundTrip(rtt)
+		for i := range 5 * len(opts) { // leaves two permits
+			r.mustLock(r.Manager, fmt.Sprint("a:", i), redlock.WithTTL(time.Hour))
 		}
-		n.Do("ZADD", queue, "1", frozen) // it has rejoined, and misses its offer
-		requireTurn(r, live, 300*time.Millisecond)
+		c := &contest{r: r, hold: 20 * time.Millisecond}
+		ctx := withTimeout(t, 3*time.Second)
+		var turns []*atomic.Int64
+		for range 7 {
+			turns = append(turns, c.loop(ctx, r.Manager, opts...))
+		}
+		other := c.loop(ctx, r.newManager(redlock.Config{}), opts...)
+		faketime.Advance(500 * time.Millisecond)
+		requireAtLeast(t, "queues", len(queueKeys(r.nodes[0])), 1)
+		each(r.nodes, deleteQueues)
+		faketime.Advance(maxStall)
+		turns = append(turns, other)
+		each(turns, func(own *atomic.Int64) { own.Store(0) })
+		c.loops.Wait()
+		for i, own := range turns {
+			requireAtLeast(t, fmt.Sprint("turns of caller ", i), own.Load(), 2)
+		}
 	})
 }
 
-// The loss of the queue or of notifications costs the order and one poll.
+func deleteQueues(n *fakeredis.Node) { each(queueKeys(n), func(key string) { n.Do("DEL", key) }) }
+
+// The loss of the queue or of notifications costs the order and one renewal.
 func TestQueue_Loss(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*fakeredis.Node){
 		"messages": func(n *fakeredis.Node) { n.SetMute(true) },
-		"queue":    func(n *fakeredis.Node) { each(queueKeys(n), func(key string) { n.Do("DEL", key) }) },
+		"queue":    deleteQueues,
 	} {
 		t.Run(name, func(t *testing.T) {
 			behindEachHolder(t, func(_ *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
@@ -326,21 +322,23 @@ func TestQueue_Cleanup(t *testing.T) {
 		r.mustLock(r.Manager, "a", opts...)
 		enqueue(r, 1, opts...)[0].kill()
 		wantQueues(1)
-		faketime.Advance(10 * time.Second)
+		faketime.Advance(maxStall)
 		wantQueues(0)
 	})
 }
 
-// The next waiter gets the lock however a holder from the queue has lost it.
+// The next waiter gets the lock however a holder from the queue has lost it. If the holder cannot wake it,
+// it finds out when it renews its entry.
 func TestQueue_HolderEnds(t *testing.T) {
 	t.Parallel()
 	const ttl = 600 * time.Millisecond
 	type ending = func(r *rig, holder queued, held *redlock.Lock) (limit time.Duration)
 	forEachCase(t, 3, rarePolling, map[string]ending{
-		"killed":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.kill(); return ttl + 3*rtt },
-		"frozen":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.freeze(); return ttl + 200*time.Millisecond },
+		"killed":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.kill(); return maxStall },
+		"frozen":  func(_ *rig, q queued, _ *redlock.Lock) time.Duration { q.freeze(); return maxStall },
 		"expired": func(*rig, queued, *redlock.Lock) time.Duration { return ttl + 3*rtt },
 		"forced": func(r *rig, _ queued, _ *redlock.Lock) time.Duration {
+			faketime.Advance(50 * time.Millisecond)
 			require.NoError(t, r.ForceUnlock(r.t.Context(), "a"))
 			return rtt
 		},
@@ -421,7 +419,7 @@ func TestQueue_Cost(t *testing.T) {
 				c.loops.Wait()
 				requests, turns = r.commandCount()-requests, c.turns.Load()-turns
 				requireAtLeast(t, "turns", turns, 90)
-				require.Between(t, "requests per turn", float64(requests)/float64(turns), 0, 8)
+				require.Between(t, "requests per turn", float64(requests)/float64(turns), 0, 5)
 				require.Between(t, "turns that passed one waiter", c.mostPassed.Load(), 0, int64(2*processes))
 			})
 		})
@@ -502,12 +500,14 @@ func TestQueue_InspectMany(t *testing.T) {
 	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
 		cfg := rarePolling
 		cfg.Owner = strings.Repeat("x", 256)
-		m := r.newManager(cfg)
-		for range 200 {
-			r.mustLock(r.Manager, "a", redlock.WithPermits(200))
+		for range 20 {
+			r.mustLock(r.Manager, "a", redlock.WithPermits(20))
 		}
-		for range 200 {
-			go func() { _, _ = m.Lock(t.Context(), "a", redlock.WithPermits(200)) }()
+		for range 10 {
+			m := r.newManager(cfg)
+			for range 20 {
+				go func() { _, _ = m.Lock(t.Context(), "a", redlock.WithPermits(20)) }()
+			}
 		}
 		settleWaiters()
 		state, err := r.Inspect(t.Context(), "a")

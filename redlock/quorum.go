@@ -7,9 +7,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-multierror"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/redlock-go/redlock/internal/node"
-	"github.com/redlock-go/redlock/internal/wait"
+	"github.com/redlock-go/redlock/internal/queue"
 )
 
 // A quorum is the fixed set of nodes that vote on every operation.
@@ -23,11 +24,16 @@ type quorum struct {
 
 	// Calls on held locks have their own limiter, so that a burst of acquires cannot starve them.
 	newCalls, holderCalls limiter
+
+	// These limit the keys in the surveys of permits. Those of waiters must not delay those of new callers.
+	newSurveys, waiterSurveys *semaphore.Weighted
 }
 
 func newQuorum(ctx context.Context, nodes []*node.Node, reconnectTimeout time.Duration) *quorum {
 	q := &quorum{nodes: nodes, ctx: ctx, newCalls: make(limiter, maxRounds), holderCalls: make(limiter, maxRounds)}
 	q.alarms = new(sync.Pool)
+	q.newSurveys = semaphore.NewWeighted(maxSurveyedKeys)
+	q.waiterSurveys = semaphore.NewWeighted(maxSurveyedKeys)
 	q.reconnectTimeout = reconnectTimeout
 	return q
 }
@@ -35,15 +41,16 @@ func newQuorum(ctx context.Context, nodes []*node.Node, reconnectTimeout time.Du
 // send fans an operation out to all nodes. It does not block, and so needs no goroutines.
 func (q *quorum) send(op node.Op) *round { return q.sendWithHandoff(op, nil) }
 
-// sendWithHandoff is like send for a release. The handoff, which may be nil, follows it in the same write.
-func (q *quorum) sendWithHandoff(op node.Op, handoff *wait.Handoff) *round {
+// sendWithHandoff is like send for a release. The handoff, which may be nil, follows it on each node.
+func (q *quorum) sendWithHandoff(op node.Op, handoff *queue.Departure) *round {
 	r := newRound(q)
 	r.op = op
+	r.handoff = handoff
 	for i, n := range q.nodes {
 		if handoff == nil {
 			n.Send(r.newCall(i, &r.op))
 		} else {
-			n.Send(r.newCall(i, &r.op), handoff.Call())
+			n.SendInOrder(r.newCall(i, &r.op), handoff.Call())
 		}
 	}
 	return r

@@ -56,7 +56,11 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 // releaseAndWait is like sendRelease, and waits until the condition holds.
 func (m *Manager) releaseAndWait(ctx context.Context, l *Lock, op node.Op, until func(tally) bool) *round {
 	r := m.sendRelease(l, op)
-	r.wait(ctx, m.releaseTimeouts(l), until)
+	timeout := m.releaseTimeouts(l)
+	// The process may exit next, or acquire again. By then it must have woken the waiters, and know of them.
+	if r.wait(ctx, timeout, until).majorityReplied() && r.handoff != nil {
+		m.quorum.sleep(context.Background(), timeout.straggler, r.handoff.Done())
+	}
 	m.waiters.Notified(l.entry.Key, l.turn, r.subscribers())
 	return r
 }
@@ -96,12 +100,8 @@ func (m *Manager) leaveRelease(entered bool) {
 // sendRelease sends the release of an ended lock, and then wakes the next waiter.
 func (m *Manager) sendRelease(l *Lock, op node.Op) *round {
 	handoff := l.turn.Handoff()
-	op.OfferFollows = l.turn.OfferFollows()
-	op.Batchable = handoff == nil && !op.OfferFollows && op.TooLate == nil // a batch has no message or deadline
+	op.Batchable = handoff == nil && op.TooLate == nil // a batch would be overtaken, and has no deadline
 	r := m.quorum.sendWithHandoff(op, handoff)
-	if observer := l.turn.ReleaseObserver(); observer != nil {
-		r.observe(observer)
-	}
 	m.unlist(l)
 	return r
 }

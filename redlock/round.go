@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/queue"
 )
 
 // A round collects the votes on one operation. It keeps receiving results after its caller has returned.
 type round struct {
-	quorum *quorum
-	op     node.Op
-	start  time.Time
+	quorum  *quorum
+	op      node.Op
+	handoff *queue.Departure // follows a release; may be nil
+	start   time.Time
 
 	mu       sync.Mutex // guards the fields below; callbacks run without it
 	slots    []slot

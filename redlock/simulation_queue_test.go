@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,7 +16,8 @@ import (
 )
 
 // TestSimulation_Progress checks that the queue never keeps a free lock from a live waiter, while
-// waiters are canceled, killed and frozen, a minority of the nodes is dead, and messages are lost.
+// waiters are canceled, killed and frozen, a minority of the nodes is dead, and messages and
+// queues are lost.
 // It takes the flags of TestSimulation.
 //
 // All processes of a bubble read one clock. Theirs is made wrong relative to each node's, and the
@@ -34,16 +34,16 @@ const (
 	progressTTL    = time.Second
 	progressCheck  = 10 * time.Millisecond
 
-	// The longest time for which a lock may be unused: in any case, and if the nodes can tell who is gone.
+	// The longest time for which a lock or a permit may be unused: in any case, and if waiters are only canceled.
 	maxStall       = 1500 * time.Millisecond
 	maxPromptStall = 100 * time.Millisecond
 )
 
 type progress struct {
 	*rig
-	seed                   uint64
-	permits                int
-	freezes, losesMessages bool
+	seed                          uint64
+	permits                       int
+	kills, freezes, losesMessages bool
 
 	mu           sync.Mutex
 	waiting      map[*process]int // callers
@@ -51,15 +51,16 @@ type progress struct {
 	held         map[*redlock.Lock]bool
 	turns        int
 	excusedUntil time.Time
-	lastEvent    time.Time // an acquisition, or the last moment without a usable lock and a live waiter
+	usedAt       map[string]time.Time // by key: when it last was held, or nobody wanted it
 }
 
 func simulateProgress(t *testing.T, seed uint64) {
 	rng := simRand{rand.New(rand.NewPCG(seed, 1))}
 	p := &progress{
 		rig: newRig(t, simPick(rng, 1, 3, 5), redlock.Config{}), seed: seed,
-		permits: simPick(rng, 0, 0, 1, 3), freezes: seed%4 == 1 || seed%4 == 3, losesMessages: seed%4 >= 2,
+		permits: simPick(rng, 0, 0, 1, 3), kills: seed%3 == 1, freezes: seed%3 == 2, losesMessages: seed%2 == 1,
 		waiting: make(map[*process]int), away: make(map[*process]bool), held: make(map[*redlock.Lock]bool),
+		usedAt: make(map[string]time.Time),
 	}
 	for _, n := range p.nodes {
 		n.SetDelay(rng.upTo(rtt/2), rng.upTo(rtt/2))
@@ -73,18 +74,19 @@ func simulateProgress(t *testing.T, seed uint64) {
 		own := rng.fork()
 		tasks.Go(func() { f(own) })
 	}
-	for i := range 8 {
+	disaster := rng.upTo(progressLength) // at which several processes fail at once
+	for i := range 10 {
 		proc := p.newProcess(redlock.Config{TTL: progressTTL, Owner: strconv.Itoa(i)})
 		proc.setDistance(rng.upTo(4 * time.Millisecond))
 		for range simPick(rng, 1, 1, 3) {
 			spawn(func(rng simRand) { p.work(ctx, rng, proc) })
 		}
-		if i >= 2 {
-			spawn(func(rng simRand) { p.harm(ctx, rng, proc) })
+		if i >= 2 && (p.kills || p.freezes) {
+			spawn(func(rng simRand) { p.harm(ctx, proc, simPick(rng, disaster, rng.upTo(2*progressLength))) })
 		}
 	}
 	spawn(func(rng simRand) { p.harmNodes(ctx, rng) })
-	for p.lastEvent = time.Now(); ctx.Err() == nil && !t.Failed(); faketime.Advance(progressCheck) {
+	for p.locked(p.restartLocked); ctx.Err() == nil && !t.Failed(); faketime.Advance(progressCheck) {
 		p.check()
 	}
 	tasks.Wait()
@@ -142,21 +144,18 @@ func (p *progress) acquired(lock *redlock.Lock) {
 	}
 	p.held[lock] = true
 	p.turns++
-	p.lastEvent = time.Now()
+	p.usedAt[lock.Resource()] = time.Now()
 }
 
-// harm kills or freezes a process for the rest of the run.
-func (p *progress) harm(ctx context.Context, rng simRand, proc *process) {
-	faketime.Sleep(time.Duration(rng.Int64N(int64(2 * progressLength))))
+// harm kills or freezes a process after a while, for the rest of the run.
+func (p *progress) harm(ctx context.Context, proc *process, after time.Duration) {
+	faketime.Sleep(after)
 	if ctx.Err() != nil {
 		return
 	}
 	p.locked(func() {
 		p.away[proc] = true
-		if p.freezes || p.losesMessages { // the limit is for the faults that have happened when a stall begins
-			p.lastEvent = time.Now()
-		}
-		p.excuseLocked(p.permits > 0 && p.hasKey(proc))
+		p.restartLocked() // the limit is for the faults that have happened when a stall begins
 	})
 	if p.freezes {
 		proc.freeze()
@@ -165,20 +164,33 @@ func (p *progress) harm(ctx context.Context, rng simRand, proc *process) {
 	}
 }
 
-// harmNodes kills a minority, and loses the messages of any node for a while.
+// harmNodes kills a minority, loses the messages of any node for a while, and deletes the queues.
 func (p *progress) harmNodes(ctx context.Context, rng simRand) {
 	minority := p.nodes[:len(p.nodes)/2]
 	for ; ctx.Err() == nil; faketime.Sleep(rng.upTo(2 * time.Second)) {
 		if len(minority) > 0 && rng.chance(0.2) {
-			p.locked(func() { p.excuseLocked(false) })
+			p.locked(func() { p.excusedUntil = time.Now().Add(maxStall) }) // it may have had the only wake-up
 			minority[0].Kill()
 			minority = minority[1:]
 		}
 		simPick(rng, p.nodes...).SetMute(p.losesMessages && rng.chance(0.6))
+		if p.losesMessages && rng.chance(0.3) {
+			each(p.nodes[len(p.nodes)/2:], deleteQueues)
+		}
 	}
 }
 
-// check fails if the lock, or every permit, has been free for too long although a live process waits.
+// keys returns the key of the lock, or those of the permits.
+func (p *progress) keys() []string {
+	if p.permits == 0 {
+		return []string{"a"}
+	}
+	return []string{"a:0", "a:1", "a:2"}[:p.permits]
+}
+
+func (p *progress) restartLocked() { each(p.keys(), func(key string) { p.usedAt[key] = time.Now() }) }
+
+// check fails if the lock or a permit has been free for too long although a live process waits.
 func (p *progress) check() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -186,45 +198,17 @@ func (p *progress) check() {
 	for proc, callers := range p.waiting {
 		wanted = wanted || callers > 0 && !p.away[proc]
 	}
-	if !wanted || !p.allFree() {
-		p.lastEvent = time.Now()
-	}
 	limit := maxStall
-	if !p.freezes && !p.losesMessages && time.Now().After(p.excusedUntil) {
+	if len(p.away) == 0 && !p.losesMessages && time.Now().After(p.excusedUntil) {
 		limit = maxPromptStall
 	}
-	if stall := time.Since(p.lastEvent); stall > limit {
-		p.t.Errorf("seed %d: unused for %v, with %d nodes and %d permits", p.seed, stall, len(p.nodes), p.permits)
-	}
-}
-
-func (p *progress) allFree() bool {
-	isLock := func(key string) bool { return key[0] == 'a' }
-	live := p.nodes[len(p.nodes)/2:]
-	return !slices.ContainsFunc(live, func(n *fakeredis.Node) bool { return slices.ContainsFunc(n.Keys(), isLock) })
-}
-
-// excuseLocked allows a long stall after a kill that the nodes cannot notice: the offer has been
-// sent already, or it is a permit, whose expiry only a poll finds.
-func (p *progress) excuseLocked(holdsPermit bool) {
-	if holdsPermit || p.allFree() {
-		p.excusedUntil = time.Now().Add(progressTTL + maxStall)
-	}
-}
-
-// hasKey reports whether any node has a key of proc. Its acquire may be on its way to the others.
-func (p *progress) hasKey(proc *process) bool {
-	return slices.ContainsFunc(p.nodes[len(p.nodes)/2:], func(n *fakeredis.Node) bool {
-		return slices.ContainsFunc(n.Keys(), func(key string) bool { return strings.HasSuffix(n.Get(key), "@"+proc.owner) })
-	})
-}
-
-// These seeds have left a free permit unused: two new waiters each saw the other ahead, or both saw a dead one.
-func TestSimulation_NewWaiters(t *testing.T) {
-	t.Parallel()
-	for _, seed := range []uint64{945026968, 945027000} {
-		for range *rounds {
-			synctest.Test(t, func(t *testing.T) { simulateProgress(t, seed) })
+	for _, key := range p.keys() {
+		exists := func(n *fakeredis.Node) bool { return n.Exists(key) }
+		if !wanted || slices.ContainsFunc(p.nodes[len(p.nodes)/2:], exists) {
+			p.usedAt[key] = time.Now()
+		}
+		if stall := time.Since(p.usedAt[key]); stall > limit {
+			p.t.Errorf("seed %d: %q is unused for %v, with %d nodes and %d permits", p.seed, key, stall, len(p.nodes), p.permits)
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/permits"
+	"github.com/redlock-go/redlock/internal/queue"
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
@@ -18,23 +20,25 @@ const (
 	// maxOutageTime is how long attempts without a quorum may take before Lock gives up, however few they are.
 	maxOutageTime = 2 * time.Second
 
-	// maxQueueWait limits the wait for a reply about the queue. An attempt follows if there is none.
-	maxQueueWait = time.Second
+	// maxAdviceWait limits the wait for replies that no lock depends on.
+	maxAdviceWait = time.Second
 )
 
 func (m *Manager) newRoom() *wait.Room {
 	cfg := wait.Config{
-		Nodes:         m.quorum.nodes,
-		Owner:         m.cfg.Owner,
+		Queues:        m.queues,
 		RetryDelayMin: m.cfg.RetryDelayMin,
 		RetryDelayMax: m.cfg.RetryDelayMax,
-		Timeout:       min(m.cfg.timeouts(m.cfg.TTL).majority, maxQueueWait),
 	}
 	if m.cfg.NodeTimeout == 0 {
 		cfg.MaxOutageTime = maxOutageTime
 	}
 	return wait.NewRoom(m.ctx, cfg)
 }
+
+func (m *Manager) adviceTimeouts() timeouts { return m.cfg.timeouts(m.cfg.TTL).atMost(maxAdviceWait) }
+
+func (o *lockOptions) queue() queue.ID { return queue.ID{Key: o.key, Permits: o.permits} }
 
 // wait implements Lock.
 func (a *acquisition) wait(ctx context.Context) (*Lock, error) {
@@ -56,7 +60,7 @@ func (a *acquisition) wait(ctx context.Context) (*Lock, error) {
 // try implements TryLock.
 func (a *acquisition) try(ctx context.Context) (*Lock, error) {
 	switch {
-	case a.opts.noBarging && a.m.waiters.Contended(a.opts.key, a.opts.permits):
+	case a.opts.noBarging && a.m.waiters.Contended(a.opts.queue()):
 		return nil, fmt.Errorf("%w: others are waiting for it", ErrTaken)
 	case a.opts.permits > 0:
 		return a.inTurn(ctx, wait.Request{Attempts: 1})
@@ -67,7 +71,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, error) {
 // everyKey reports whether f holds for the lock's key, or for that of each permit.
 func (a *acquisition) everyKey(f func(key string) bool) bool {
 	for permit := range a.opts.permits {
-		if !f(wait.PermitKey(a.opts.key, permit)) {
+		if !f(permits.Key(a.opts.key, permit)) {
 			return false
 		}
 	}
@@ -82,8 +86,8 @@ func (a *acquisition) mayAwaitOwnToken(ctx context.Context) bool {
 	if o.token == "" {
 		return false
 	}
-	queues := m.waiters.Contended(o.key, o.permits)
-	timeout := m.cfg.timeouts(o.ttl).atMost(min(cmp.Or(o.wait, maxQueueWait), maxQueueWait))
+	queues := m.waiters.Contended(o.queue())
+	timeout := m.cfg.timeouts(o.ttl).atMost(min(cmp.Or(o.wait, maxAdviceWait), maxAdviceWait))
 	return a.everyKey(func(key string) bool {
 		a.key = key
 		if holder := m.held.valid(key); holder != nil {
@@ -99,10 +103,11 @@ func (a *acquisition) mayAwaitOwnToken(ctx context.Context) bool {
 }
 
 func (a *acquisition) inTurn(ctx context.Context, req wait.Request) (*Lock, error) {
-	req.Acquirer = a
-	req.Key = a.opts.key
-	req.Permits = a.opts.permits
-	req.TTL = a.opts.ttl
+	req.Queue = a.opts.queue()
+	req.Resource = exclusiveLock{a}
+	if a.opts.permits > 0 {
+		req.Resource = anyPermit{a}
+	}
 	result := a.m.waiters.Wait(ctx, req)
 	a.waited = result.Waited
 	if result.Acquired {
@@ -111,19 +116,25 @@ func (a *acquisition) inTurn(ctx context.Context, req wait.Request) (*Lock, erro
 	return nil, a.explainWait(ctx, result)
 }
 
-// HeldHere implements [wait.Acquirer].
-func (a *acquisition) HeldHere() bool {
+// exclusiveLock is the [wait.Resource] for a plain lock.
+type exclusiveLock struct{ a *acquisition }
+
+func (l exclusiveLock) Keys() []string { return []string{l.a.opts.key} }
+
+func (l exclusiveLock) HeldHere() bool {
+	a := l.a
 	holder := a.m.held.get(a.key)
 	return holder != nil && (a.opts.token == "" || holder.Token() != a.opts.token)
 }
 
-// Acquire implements [wait.Acquirer].
-func (a *acquisition) Acquire(ctx context.Context, attempt wait.Attempt) wait.Outcome {
-	if attempt.Permit != node.NoPermit {
-		a.key = wait.PermitKey(a.opts.key, attempt.Permit)
-	}
-	a.readHolder = attempt.ReadTTL
-	a.turn = attempt.Turn
+func (l exclusiveLock) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
+	l.a.readHolder = attempt.ReadTTL
+	return l.a.tryKey(ctx, attempt.Turn)
+}
+
+// tryKey contends for a.key, and classifies the result.
+func (a *acquisition) tryKey(ctx context.Context, turn *wait.Turn) wait.Outcome {
+	a.turn = turn
 	var err error
 	a.lock, err = a.contend(ctx)
 	if err == nil {
@@ -144,7 +155,7 @@ func (a *acquisition) Acquire(ctx context.Context, attempt wait.Attempt) wait.Ou
 		return wait.Outcome{Verdict: wait.NoQuorum, Err: err}
 	}
 	v := a.last.votes()
-	return wait.Outcome{Verdict: wait.Taken, Err: err, Expiry: timeUntilFree(v), Foreign: a.foreignToken(v)}
+	return wait.Outcome{Verdict: wait.Taken, Err: err, Expiry: timeUntilFree(v), Unannounced: v.majorityHas(hasForeignToken)}
 }
 
 // timeUntilFree returns when the key will have expired on a majority, according to a failed
@@ -163,16 +174,10 @@ func timeUntilFree(v votes) time.Duration {
 	return ttls[majority(len(v))-1] + 1 + jitter(minRoundTrip)
 }
 
-// foreignToken returns the holder's token if another library seems to have generated it.
-func (a *acquisition) foreignToken(v votes) string {
-	for _, r := range v {
-		_, generated := node.Owner(r.Token)
-		sameHolder := func(other *node.Result) bool { return other.Holds(r.Token) }
-		if r.Exists && !generated && a.opts.token == "" && v.majorityHas(sameHolder) {
-			return r.Token
-		}
-	}
-	return ""
+// hasForeignToken reports whether a key may belong to another library, which announces no release.
+func hasForeignToken(r *node.Result) bool {
+	_, generated := node.Owner(r.Token)
+	return r.Exists && !generated
 }
 
 // explainWait returns the error for a wait that has not acquired. ctx is the caller's context.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -305,8 +307,8 @@ func TestWait_NoMissedRelease(t *testing.T) {
 			begun := time.Now()
 			require.NoError(t, held.Unlock(t.Context()))
 			require.Receive(t, "the waiter's lock", won)
-			// The first attempt, the subscription, and the attempt that wins.
-			require.Between(t, fmt.Sprint("handoff time after a release at message ", k), time.Since(begun), 0, 3*rtt)
+			// Joining the queue, the attempt of the first waiter, the subscription, and the attempt that wins.
+			require.Between(t, fmt.Sprint("handoff time after a release at message ", k), time.Since(begun), 0, 4*rtt)
 		})
 	}
 }
@@ -661,4 +663,87 @@ func TestWait_LimitWhileConnecting(t *testing.T) {
 		r.setRoundTrip(40 * time.Millisecond)
 		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(100*time.Millisecond)))
 	})
+}
+
+// Under overload, the turn goes to a caller that has time to use it.
+func TestWait_Overload(t *testing.T) {
+	t.Parallel()
+	const roundTrip, hold, length = 4500 * time.Microsecond, time.Millisecond, time.Second
+	type row struct {
+		managers int
+		opts     []redlock.LockOption
+		cycle    time.Duration // from one holder to the next, at best
+	}
+	forEachCase(t, 1, redlock.Config{}, map[string]row{
+		"one manager":  {1, nil, hold + roundTrip},
+		"ten managers": {10, nil, hold + 2*roundTrip},
+		"WithWait":     {1, []redlock.LockOption{redlock.WithWait(150 * time.Millisecond)}, hold + roundTrip},
+		"permit":       {4, []redlock.LockOption{redlock.WithPermits(1)}, hold + 3*roundTrip},
+	}, func(t *testing.T, r *rig, row row) {
+		r.setRoundTrip(roundTrip)
+		for range row.managers - 1 {
+			r.newManager(redlock.Config{})
+		}
+		var served atomic.Int64
+		var callers sync.WaitGroup
+		for i := range 3000 {
+			if i == 1000 {
+				served.Store(0)
+			}
+			callers.Go(func() {
+				ctx := withTimeout(t, 200*time.Millisecond)
+				if lock, err := r.managers[i%row.managers].Lock(ctx, "a", row.opts...); err == nil {
+					served.Add(1)
+					faketime.Sleep(hold)
+					_ = lock.Unlock(t.Context())
+				}
+			})
+			faketime.Sleep(length / 2000)
+		}
+		got := served.Load()
+		callers.Wait()
+		requireAtLeast(t, "callers served in a second", got, int64(length/row.cycle)*9/10)
+	})
+}
+
+// The release channel has the name that a client's hook has given to the key, and the waiter finds it.
+func TestWait_PrefixHook(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		c := &contest{r: r, hold: 10 * time.Millisecond}
+		ctx := withTimeout(t, 2*time.Second)
+		var turns []*atomic.Int64
+		for range 3 {
+			client := r.newClient(redis.Options{})
+			client.AddHook(prefixHook("app:"))
+			turns = append(turns, c.loop(ctx, r.newManager(onClient(client))))
+			faketime.Advance(100 * time.Millisecond)
+		}
+		c.loops.Wait()
+		r.requireExecuted("app:a", 1)
+		for i, own := range turns {
+			requireAtLeast(t, fmt.Sprint("turns of manager ", i), own.Load(), 35)
+		}
+	})
+}
+
+// A prefixHook puts a prefix before the keys of scripts.
+type prefixHook string
+
+func (prefixHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (prefixHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (h prefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		for _, cmd := range cmds {
+			if args := cmd.Args(); strings.HasPrefix(cmd.Name(), "eval") {
+				keys, _ := strconv.Atoi(fmt.Sprint(args[2]))
+				for i := range keys {
+					args[3+i] = fmt.Sprint(h, args[3+i])
+				}
+			}
+		}
+		return next(ctx, cmds)
+	}
 }

@@ -145,7 +145,7 @@ func serverError(text string) replyError {
 }
 
 // scriptErrorPrefix is what Redis 6 puts before an error that occurs inside a script.
-var scriptErrorPrefix = regexp.MustCompile(`^ERR Error running script.*user_script:[0-9: -]+`)
+var scriptErrorPrefix = regexp.MustCompile(`^(ERR Error running script.*|(ERR )?@)user_script:[0-9: -]+`)
 
 // HasCode reports whether err is an error reply that starts with one of codes, ignoring a leading "ERR".
 func HasCode(err error, codes ...string) bool {

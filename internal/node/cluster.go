@@ -58,9 +58,10 @@ func (l layout) channelScope(key string) string {
 	return l.db
 }
 
-// channel returns the channel on which release.lua announces the releases of key.
-func (l layout) channel(key string) string {
-	return "redlock:released:" + l.channelScope(key) + ":" + key
+// channel returns the channel on which release.lua announces the releases of key. The script
+// sees the key with the prefix that a client's hook may have added.
+func (l layout) channel(hookPrefix, key string) string {
+	return "redlock:released:" + l.channelScope(key) + ":" + hookPrefix + key
 }
 
 // fenceCounter returns the hash and the field of the fencing counter for key.

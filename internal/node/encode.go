@@ -82,7 +82,7 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 		return link.Request{Script: lookScript, Args: append(buf, "1", op.key, rewriteToken), Replicate: rewriteToken != ""}
 	case opExists:
 		return link.Request{Args: append(buf, "EXISTS", op.key)}
-	case opQueue:
+	case opJoin, opLeave:
 		return link.Request{Script: queueScript, Args: n.queueArgs(buf, op.advice)}
 	case opWaiters:
 		return link.Request{Script: waitersScript, Args: n.queueArgs(buf, op.advice)}
@@ -109,15 +109,8 @@ func (n *Node) releaseArgs(buf []string, op *Op) []string {
 		return append(buf, "")
 	}
 	buf = append(buf, n.layout.channelScope(op.key))
-	publish := ""
 	if n.layout.shardedChannel {
-		publish = "SPUBLISH"
-	}
-	switch {
-	case op.OfferFollows:
-		return append(buf, publish, offerFollows)
-	case publish != "":
-		return append(buf, publish)
+		return append(buf, "SPUBLISH")
 	}
 	return buf
 }

@@ -53,7 +53,7 @@ func (n *Node) adaptTo(server *link.Server, restarted bool) layout {
 	defer n.mu.Unlock()
 	if restarted {
 		n.missedOps = true
-		n.refusals = refusals{}
+		n.queueRefusal = refusal{}
 	}
 	n.layout.cluster = server.IsCluster()
 	n.layout.shardedChannel = server.HasShardedPubSub()

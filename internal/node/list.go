@@ -59,7 +59,7 @@ type lockScan struct {
 
 func (s *lockScan) run(ctx context.Context) error {
 	pattern := globEscaper.Replace(s.prefix) + "*"
-	if err := s.each(ctx, ReservedPrefix+"*}:queue:"+pattern, "zset", s.addQueues); err != nil {
+	if err := s.each(ctx, ReservedPrefix+"*}"+queueInfix+pattern, "zset", s.addQueues); err != nil {
 		return err
 	}
 	err := s.each(ctx, pattern, "string", s.addStrings)
@@ -90,10 +90,7 @@ func (s *lockScan) each(ctx context.Context, pattern, keyType string, add func(c
 
 func (s *lockScan) addQueues(_ context.Context, queues []string) error {
 	for _, queue := range queues {
-		_, key, _ := strings.Cut(queue, "}:queue:")
-		if semaphore, found := strings.CutSuffix(key, ":*"); found && PermitQueue(semaphore).keys[0] == queue {
-			key = semaphore
-		}
+		_, key, _ := strings.Cut(queue, queueInfix)
 		s.found.Keys[key] = true
 	}
 	return nil

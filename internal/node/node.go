@@ -51,15 +51,15 @@ type Node struct {
 	retired         sync.WaitGroup // closes the earlier transports
 	watches         watches
 
-	mu         link.Mutex // guards the transport's queue, this node's claims and the fields below
-	transport  link.Transport
-	closed     bool
-	tracker    releaseTracker
-	batcher    batcher
-	refusals   refusals
-	layout     layout
-	setWithGet bool // the server supports SET with both NX and GET
-	missedOps  bool // since the last connection was made
+	mu           link.Mutex // guards the transport's queue, this node's claims and the fields below
+	transport    link.Transport
+	closed       bool
+	tracker      releaseTracker
+	batcher      batcher
+	queueRefusal refusal
+	layout       layout
+	setWithGet   bool // the server supports SET with both NX and GET
+	missedOps    bool // since the last connection was made
 }
 
 // New returns a node that connects on first use.
@@ -131,8 +131,8 @@ func (n *Node) postLocked(op Op) {
 func (n *Node) sendLocked(c *Call) {
 	c.node = n
 	c.kind = c.Op.kind
-	if refusal := n.refusals.find(c.kind); refusal != nil {
-		c.finishLocked(refusal)
+	if c.kind == opLeave && time.Now().Before(n.queueRefusal.until) {
+		c.finishLocked(n.queueRefusal.result)
 		return
 	}
 	if n.batcher.conflicts(c.Op) {
@@ -158,6 +158,9 @@ func (n *Node) transmitLocked(c link.Command, mode link.WriteMode) {
 		c.Done(&link.Result{Err: err})
 	}
 }
+
+// shardedLocked reports whether two keys may be on different servers.
+func (n *Node) shardedLocked() bool { return n.layout.cluster || n.mayReadReplicas }
 
 // Connected reports whether the node has a connection.
 func (n *Node) Connected() bool {

@@ -19,10 +19,9 @@ type Op struct {
 	DialAfter time.Time
 
 	// These apply to Release and Delete.
-	Quiet        bool        // do not notify waiters
-	OfferFollows bool        // tell the waiters that the queue of permits will name the next holder
-	Batchable    bool        // may share a script with other releases
-	TooLate      func() bool // if set, a release that is still queued is dropped once it returns true
+	Quiet     bool        // do not notify waiters
+	Batchable bool        // may share a script with other releases
+	TooLate   func() bool // if set, a release that is still queued is dropped once it returns true
 
 	kind  opKind
 	entry *Entry // the entry whose claims the operation affects, or nil
@@ -55,12 +54,13 @@ const (
 	opPing
 
 	// These are advisory: they serve waiters, and no lock depends on their replies.
-	opQueue
+	opJoin
+	opLeave
 	opWaiters
 	opSurvey
 )
 
-func (k opKind) advisory() bool { return k >= opQueue }
+func (k opKind) advisory() bool { return k >= opJoin }
 
 // creates reports whether the operation can create the key.
 func (k opKind) creates() bool {

@@ -1,103 +1,72 @@
 package node
 
 import (
-	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"strconv"
 	"strings"
 )
 
-// A Queue is one process's handle on a queue of waiters; see queue.lua. Its operations are
-// advisory, and may be sent from any goroutine.
+// A Queue names the queue of waiters for a resource; see queue.lua. Its operations are advisory, and
+// may be sent from any goroutine.
 //
 // The queue and its channels are in the hash slot of the resource on every kind of server, because
 // a sharded proxy looks like a single server.
 type Queue struct {
-	key      string   // of the resource
-	keys     []string // for queue.lua
-	channels string   // the prefix of all processes' channels
-	id       string   // completes this process's channel, and starts the IDs of its waiters
+	Key     string // of the resource
+	Permits int    // 0 for a lock
 }
 
-// NoPermit stands for the lock itself, or for a permit that is not known.
-const NoPermit = -1
+// queueInfix precedes the resource's key in the name of its queue. The ACL pattern
+// redlock:{*}:queue:* covers that name, and the incompatible queue of wire version 2678721f.
+const queueInfix = ":{2}:queue:"
 
-const queueIDBytes = 8 // notify.lua expects 16 digits
+func (q Queue) tag() string { return slotTags()[slotOf(q.Key)] }
 
-// LockQueue returns a new handle on the queue for the lock on key.
-func LockQueue(key string) *Queue {
-	id := make([]byte, queueIDBytes)
-	_, _ = rand.Read(id) // never fails
-	tag := slotTags()[slotOf(key)]
-	return &Queue{
-		key:      key,
-		keys:     []string{"redlock:" + tag + ":queue:" + key, key},
-		channels: "redlock:turn:" + tag + ":",
-		id:       hex.EncodeToString(id),
-	}
+func (q Queue) channelPrefix() string { return "redlock:turn:" + q.tag() + ":" }
+
+// A Mailbox names the channel on which one process receives the messages of one queue.
+type Mailbox string
+
+// NewMailbox returns a random name.
+func NewMailbox() Mailbox {
+	var id [8]byte          // entries.lua expects 16 digits
+	_, _ = rand.Read(id[:]) // never fails
+	return Mailbox(hex.EncodeToString(id[:]))
 }
 
-// PermitQueue returns a new handle on the queue for the permits of key.
-func PermitQueue(key string) *Queue {
-	q := LockQueue(key)
-	q.keys = []string{q.keys[0] + ":*"}
-	return q
+// WaiterID returns the ID of the mailbox's waiter with the given number.
+func (m Mailbox) WaiterID(number uint64, owner string) string {
+	return string(m) + "." + strconv.FormatUint(number, 10) + "@" + owner
 }
 
-func (q *Queue) channel() string { return q.channels + q.id }
-
-// WaiterID returns the ID of this handle's waiter with the given number.
-func (q *Queue) WaiterID(number uint64, owner string) string {
-	return q.id + "." + strconv.FormatUint(number, 10) + "@" + owner
+// Join adds a waiter or renews its lease. A ticket of 0 makes the node issue one. The result has a [Place].
+func (q Queue) Join(waiter string, ticket int64) Op {
+	return q.update(opJoin, "join", waiter, strconv.FormatInt(ticket, 10))
 }
 
-// An Entrant is a waiter as the operations of a [Queue] need it.
-type Entrant struct {
-	ID      string
-	Ticket  int64 // 0 for the node to issue one
-	Permits []int // that it has tried or acquired, which uses up their offers; or the one that it has released
+// Leave removes a waiter, and wakes the next if it was first. It sends one invitation to each of the next waiters.
+func (q Queue) Leave(waiter string, invitations []string) Op {
+	return q.update(opLeave, "leave", waiter, invitations...)
 }
 
-// Join adds a waiter or renews its entry, and offers a free lock to the first waiter. The result has a [Place].
-func (q *Queue) Join(e Entrant) Op { return q.update("join", e) }
+// Acquired removes a waiter, and wakes nobody.
+func (q Queue) Acquired(waiter string) Op { return q.update(opLeave, "acquired", waiter) }
 
-// Rejoin is like Join, but gives up the waiter's turn at a lock and offers nothing.
-func (q *Queue) Rejoin(e Entrant) Op { return q.update("rejoin", e) }
-
-// Reset is like Rejoin, but first removes all waiters and sends them [Reset].
-func (q *Queue) Reset(e Entrant) Op { return q.update("reset", e) }
-
-// Claim records that a waiter has acquired.
-func (q *Queue) Claim(e Entrant) Op { return q.update("claim", e) }
-
-// Leave removes a waiter, and passes on its turn or its first place.
-func (q *Queue) Leave(e Entrant) Op { return q.update("leave", e) }
-
-// Release removes a holder, whose ID may be empty, and offers its lock or permit to the first waiter.
-func (q *Queue) Release(e Entrant) Op { return q.update("release", e) }
-
-// Force is like Release for a lock that has been taken from its holder.
-func (q *Queue) Force() Op { return q.update("force", Entrant{}) }
-
-func (q *Queue) update(action string, e Entrant) Op {
-	args := []string{action, cmp.Or(e.ID, q.id), strconv.FormatInt(e.Ticket, 10)}
-	for _, permit := range e.Permits {
-		args = append(args, strconv.Itoa(permit))
-	}
-	return q.op(opQueue, q.keys, args...)
-}
+// Released removes a waiter, whose ID may be empty, and wakes the first.
+func (q Queue) Released(waiter string) Op { return q.update(opLeave, "released", waiter) }
 
 // Waiters lists those that wait for the lock on key or for one of its permits.
-func Waiters(key string) Op {
-	q := LockQueue(key)
-	return q.op(opWaiters, []string{q.keys[0], PermitQueue(key).keys[0]})
+func Waiters(key string) Op { return Queue{Key: key}.op(opWaiters) }
+
+func (q Queue) update(kind opKind, action, waiter string, args ...string) Op {
+	return q.op(kind, append([]string{strconv.Itoa(q.Permits), action, waiter}, args...)...)
 }
 
-func (q *Queue) op(kind opKind, keys []string, args ...string) Op {
-	op := keyOp(kind, q.key, "")
+func (q Queue) op(kind opKind, args ...string) Op {
+	op := keyOp(kind, q.Key, "")
 	op.Background = true
-	op.advice = &advice{keys: keys, channels: q.channels, args: args}
+	op.advice = &advice{keys: []string{"redlock:" + q.tag() + queueInfix + q.Key}, channels: q.channelPrefix(), args: args}
 	return op
 }
 
@@ -109,39 +78,45 @@ func (n *Node) queueArgs(buf []string, a *advice) []string {
 	return append(append(a.appendKeys(buf), a.channels, sharded), a.args...)
 }
 
-// A Message is what a queue sends to a waiter.
-type Message struct {
-	Kind   MessageKind
-	Waiter string
-	Permit int // with Offer
+// SendInOrder sends two calls, of which the second must not execute before the first. They share
+// a write, unless their keys may be on different shards.
+func (n *Node) SendInOrder(first, second *Call) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if first.Op.key != second.Op.key && n.shardedLocked() {
+		first.Receiver = &sequel{Receiver: first.Receiver, node: n, next: second}
+		n.sendLocked(first)
+		return
+	}
+	n.sendLocked(first)
+	n.sendLocked(second)
 }
 
-// MessageKind says what a [Message] means.
-type MessageKind uint8
+// A sequel is a receiver that also sends the next call.
+type sequel struct {
+	Receiver
+	node *Node
+	next *Call
+}
 
-// The kinds of message.
-const (
-	Subscribed MessageKind = iota // to all waiters: earlier messages were missed
-	Offer                         // it is the waiter's turn
-	Poll                          // the waiter is first now
-	Reset                         // the waiter has been removed, and should rejoin
-)
+func (s *sequel) Receive(node int, r *Result) {
+	s.node.Send(s.next)
+	s.Receiver.Receive(node, r)
+}
+
+// A Message is what a queue sends to a waiter.
+type Message struct {
+	Waiter     string
+	Invitation string // if it is empty, the waiter is first now
+}
 
 func parseMessage(text string) (m Message, known bool) {
-	kind, waiter, _ := strings.Cut(text, " ")
-	m = Message{Waiter: waiter, Permit: NoPermit}
-	switch number, isOffer := strings.CutPrefix(kind, "turn"); {
-	case isOffer:
-		m.Kind = Offer
-		if permit, err := strconv.ParseUint(number, 10, 16); err == nil {
-			m.Permit = int(permit)
-		}
-	case kind == "poll":
-		m.Kind = Poll
-	case kind == "reset":
-		m.Kind = Reset
-	default:
-		return m, false
+	word, waiter, _ := strings.Cut(text, " ")
+	switch word {
+	case "ping":
+		return Message{}, false
+	case "first":
+		return Message{Waiter: waiter}, true
 	}
-	return m, true
+	return Message{Waiter: waiter, Invitation: word}, true
 }

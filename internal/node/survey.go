@@ -21,7 +21,7 @@ const (
 func (n *Node) Survey(keys []string, to Receiver) {
 	s := &survey{node: n, keys: keys, to: to}
 	n.mu.Lock()
-	sharded := n.layout.cluster || n.mayReadReplicas
+	sharded := n.shardedLocked()
 	n.mu.Unlock()
 	if sharded {
 		s.sendEach()
@@ -84,7 +84,7 @@ func (k surveyedKey) Receive(node int, r *Result) {
 		return
 	}
 	if s.replied.Load() {
-		r = &Result{Vote: Yes, Advice: &Advice{Node: node, Keys: s.states}}
+		r = &Result{Vote: Yes, Advice: &Advice{Keys: s.states}}
 	}
 	s.to.Receive(node, r)
 }

@@ -11,12 +11,13 @@ import (
 // A topic identifies a channel, whose name may depend on the server.
 type topic struct {
 	releasesOf string // a key, or empty
+	hookPrefix string // with releasesOf
 	channel    string // otherwise
 }
 
 func (t topic) name(l layout) string {
 	if t.releasesOf != "" {
-		return l.channel(t.releasesOf)
+		return l.channel(t.hookPrefix, t.releasesOf)
 	}
 	return t.channel
 }
@@ -28,60 +29,41 @@ type watches struct {
 	all    map[topic]link.Notify
 }
 
-// A Notice is what arrives on a release channel.
-type Notice uint8
-
-// The notices.
-const (
-	Watching        Notice = iota // the subscription is established, and earlier releases were missed
-	Released                      // the key has been released
-	ReleasedToQueue               // likewise, with [Op.OfferFollows]
-)
-
-// offerFollows is the message for ReleasedToQueue. Earlier versions ignore the message.
-const offerFollows = "offer"
-
-// Watch calls notify with the notices for each of the keys, until Unwatch. notify must not block.
-func (n *Node) Watch(keys []string, notify func(key string, notice Notice)) {
+// Watch calls notify for each release of one of the keys, until Unwatch. It also calls it when the
+// subscription is established, because earlier releases were missed. notify must not block.
+func (n *Node) Watch(hookPrefix string, keys []string, notify func(key string)) {
 	topics := make(map[topic]link.Notify, len(keys))
 	for _, key := range keys {
-		topics[topic{releasesOf: key}] = func(message string, published bool) {
-			switch {
-			case !published:
-				notify(key, Watching)
-			case message == offerFollows:
-				notify(key, ReleasedToQueue)
-			default:
-				notify(key, Released)
-			}
-		}
+		topics[topic{releasesOf: key, hookPrefix: hookPrefix}] = func(string, bool) { notify(key) }
 	}
 	n.subscribe(topics)
 }
 
 // Unwatch ends the notifications for keys.
-func (n *Node) Unwatch(keys []string) {
+func (n *Node) Unwatch(hookPrefix string, keys []string) {
 	topics := make([]topic, len(keys))
 	for i, key := range keys {
-		topics[i].releasesOf = key
+		topics[i] = topic{releasesOf: key, hookPrefix: hookPrefix}
 	}
 	n.unsubscribe(topics)
 }
 
-// Listen calls notify with the messages to the waiters that q has named, until Unlisten. notify
-// must not block.
-func (n *Node) Listen(q *Queue, notify func(Message)) {
-	n.subscribe(map[topic]link.Notify{{channel: q.channel()}: func(text string, published bool) {
+// OpenMailbox calls deliver with the messages of q to the waiters of m, until CloseMailbox. It calls
+// opened whenever the subscription is established. They must not block.
+func (n *Node) OpenMailbox(q Queue, m Mailbox, opened func(), deliver func(Message)) {
+	n.subscribe(map[topic]link.Notify{mailboxTopic(q, m): func(text string, published bool) {
 		if !published {
-			notify(Message{Kind: Subscribed})
-		} else if m, known := parseMessage(text); known {
-			notify(m)
+			opened()
+		} else if message, known := parseMessage(text); known {
+			deliver(message)
 		}
 	}})
 }
 
-// Unlisten ends the messages for q. From then on, the server takes its waiters for dead.
-func (n *Node) Unlisten(q *Queue) { n.unsubscribe([]topic{{channel: q.channel()}}) }
+// CloseMailbox ends the messages. From then on, the server takes the waiters of m for dead.
+func (n *Node) CloseMailbox(q Queue, m Mailbox) { n.unsubscribe([]topic{mailboxTopic(q, m)}) }
+
+func mailboxTopic(q Queue, m Mailbox) topic { return topic{channel: q.channelPrefix() + string(m)} }
 
 func (n *Node) subscribe(topics map[topic]link.Notify) {
 	w := &n.watches

@@ -1,155 +1,117 @@
--- Updates a queue of waiters: a sorted set of IDs, scored by ticket. It never writes a lock.
--- A waiter that has the turn has a negative score instead. For a lock, that is its negated ticket,
--- from the offer until the release. For a permit, it is -1 minus the permit, until the waiter has it.
--- KEYS[1] the queue
--- KEYS[2] the key of the resource; absent in a queue for permits
--- ARGV[1], ARGV[2] see notify.lua
--- ARGV[3] the action:
---   join     adds the waiter or renews its entry, and offers a free lock to the first waiter
---   rejoin   is like join, but gives up the waiter's turn at a lock and offers nothing
---   reset    is like rejoin, but first removes all waiters and tells them to rejoin
---   claim    records that the waiter has acquired
---   leave    removes a waiter, and passes on its turn or its first place
---   release  removes a holder, and offers what it has released to the first waiter
---   force    removes the holder of a lock, whoever it is, and offers the lock to the first waiter
--- ARGV[4] the waiter's ID
--- ARGV[5] for the first three actions the ticket, or 0 for a new one
--- ARGV[6]... the permits that the waiter has tried or acquired, or the one that it has released.
---         The offer of another permit stays, or passes to the next waiter.
--- Returns, for the first three actions: the ticket, the number of waiters ahead, the waiter's score,
--- how many have the turn, the lock's PTTL, whether other processes are in the queue, whether the
--- waiter was, and for the first waiter the permits on offer. Otherwise it returns 2 if it has
--- offered a permit, 1 if other processes are in the queue, or 0.
-local queue, lock, action, me = KEYS[1], KEYS[2], ARGV[3], ARGV[4]
+-- Updates a queue of waiters. It never reads or writes a lock.
+-- KEYS[1], ARGV[1], ARGV[2] see entries.lua
+-- ARGV[3] the number of permits, or 0 for a lock. It selects the range of scores.
+-- ARGV[4] the action:
+--   join      adds the waiter, or renews its lease
+--   leave     removes it, and wakes the next waiter if it was first
+--   acquired  removes it and wakes nobody, because the next waiter can do nothing before the release
+--   released  removes it and wakes the first waiter
+-- ARGV[5] the waiter's ID; may be empty with released
+-- ARGV[6]... for join, the ticket or 0 for a new one; for leave, one invitation for each of the next waiters
+-- Returns, for join: the ticket, the number of waiters ahead, the time until next_expiry, and the
+-- prefix that a client's hook has added to the key. Otherwise, the number of waiters.
+local action, me = ARGV[4], ARGV[5]
+if ttl == -2 and action ~= 'join' then
+  return 0
+end
+local low = ARGV[3] * 1e12
+local high = low + 1e12
 
-local function entry(rank)
-  local found = redis.call('ZRANGE', queue, rank, rank, 'WITHSCORES')
-  return found[1], tonumber(found[2] or 0)
+-- remove returns whether the waiter was in the queue.
+local function remove(waiter)
+  return redis.call('ZREM', queue, waiter, '~' .. waiter) == 2
 end
 
--- turns returns how many have the turn, which is the rank of the first that waits.
-local function turns()
-  return redis.call('ZCOUNT', queue, '-inf', -1)
+-- Remove the waiters whose lease has ended. Others may have frozen with them, so the member '~!' marks
+-- the queue as suspect for the length of a lease.
+local swept, expired = false, redis.call('ZCOUNT', queue, epoch, now)
+if expired > 0 then
+  local from = redis.call('ZCOUNT', queue, 0, epoch - 1)
+  for _, member in ipairs(redis.call('ZRANGE', queue, from, from + expired - 1)) do
+    swept = remove(string.sub(member, 2)) or swept
+  end
+  if swept then
+    redis.call('ZADD', queue, now + lease, '~!')
+  end
 end
 
--- wake sends a message to the first live waiter from a rank on, and removes the dead ones before it.
+local offset = low == 0 and 0 or redis.call('ZCOUNT', queue, 0, low)
+
+-- at returns the waiter with the given number of others ahead of it, and its ticket.
+local function at(rank)
+  local found = redis.call('ZRANGE', queue, offset + rank, offset + rank, 'WITHSCORES')
+  if found[1] and tonumber(found[2]) < high then
+    return found[1], found[2] - low
+  end
+end
+
+-- wake sends a message to the waiter at a rank. One whose process is not subscribed is dead.
 local function wake(rank, message)
-  local waiter, score = entry(rank)
+  local waiter = at(rank)
   while waiter and waiter ~= me and not notify(waiter, message) do
-    redis.call('ZREM', queue, waiter)
-    waiter, score = entry(rank)
-  end
-  return waiter, score
-end
-
--- offer_lock gives the first waiter the turn, or reminds the one that has it.
-local function offer_lock()
-  local waiter, score = wake(0, 'turn')
-  if waiter then
-    redis.call('ZADD', queue, -math.abs(score), waiter)
-  end
-end
-
-local function offer_permit(rank, permit)
-  local waiter = wake(rank, 'turn' .. permit)
-  if waiter then
-    redis.call('ZADD', queue, -1 - permit, waiter)
+    remove(waiter)
+    waiter = at(rank)
   end
   return waiter
 end
 
--- others returns 1 if the queue holds someone else. For a lock, a process has two entries at most.
-local function others()
-  for _, waiter in ipairs(redis.call('ZRANGE', queue, 0, 2)) do
-    if not lock or string.sub(waiter, 1, 16) ~= string.sub(me, 1, 16) then
-      return 1
-    end
-  end
-  return 0
+-- place returns the number of waiters ahead of this one, or nil if it is not in the queue.
+local function place()
+  local rank = me ~= '' and redis.call('ZRANK', queue, me)
+  return rank and rank - offset or nil
 end
 
-local ttl = lock and redis.call('PTTL', lock) or -1
-local free = ttl == -2
-local score = tonumber(redis.call('ZSCORE', queue, me) or 0)
-local rank = redis.call('ZRANK', queue, me)
-local unused_offer = not lock and score < 0
+-- next_expiry returns when the first waiter's lease ends, or any lease in a suspect queue.
+local function next_expiry()
+  if lease_end('!') == 0 then
+    return lease_end((at(0)))
+  end
+  local from = redis.call('ZCOUNT', queue, 0, epoch - 1)
+  return redis.call('ZRANGE', queue, from, from, 'WITHSCORES')[2]
+end
+
+local before = place()
+
+if action == 'join' then
+  local ticket, expiry = tonumber(ARGV[6]), now + lease
+  if ticket == 0 and before then
+    ticket = select(2, at(before))
+  elseif ticket == 0 then
+    -- Fail before the first write if the ACL denies what the queue needs later.
+    local refusal = publish('', '')
+    if type(refusal) == 'table' then
+      return refusal
+    end
+    remove(me)
+    local _, last = at(math.max(redis.call('ZCOUNT', queue, low, high) - 1, 0))
+    ticket = (last or 0) + 1
+  end
+  redis.call('ZADD', queue, low + ticket, me, now + lease, '~' .. me, now + lease, '~')
+  redis.call('PEXPIRE', queue, lease)
+  local ahead = place()
+  if ahead > 0 and (before == 0 or swept) then
+    wake(0, 'first')
+    ahead = place()
+  end
+  if ahead > 0 and ARGV[6] ~= '0' then
+    expiry = next_expiry()
+  end
+  return {ticket, ahead, expiry - now, string.match(queue, '^(.-)redlock:{') or ''}
+end
+
+if before then
+  remove(me)
+end
 for i = 6, #ARGV do
-  unused_offer = unused_offer and score ~= -1 - ARGV[i]
-end
-
-if action == 'claim' or action == 'leave' or action == 'release' or action == 'force' then
-  redis.call('ZREM', queue, me)
-  local count = turns()
-  if action == 'force' and free and count > 0 then
-    redis.call('ZREM', queue, (entry(0)))
+  if not wake(i - 6, ARGV[i]) then
+    break
   end
-  if unused_offer or not lock and action == 'release' then
-    if offer_permit(count, unused_offer and -1 - score or ARGV[6]) then
-      return 2
-    end
-  elseif action == 'claim' then
-    if lock and score ~= 0 then
-      if count > 0 then -- the waiter that was offered the lock keeps its place
-        local other, turn = entry(0)
-        redis.call('ZADD', queue, -turn, other)
-      end
-      redis.call('ZADD', queue, -math.abs(score), me)
-      redis.call('PEXPIRE', queue, 10000)
-    end
-  elseif free then
-    offer_lock()
-  elseif action == 'release' or rank and rank <= count then
-    wake(count, 'poll')
-  end
-  return others()
 end
-
-local ticket = tonumber(ARGV[5])
-local is_new = ticket == 0
-if action == 'reset' then
-  local waiters = redis.call('ZRANGE', queue, 0, -1)
+if action == 'released' or swept or action == 'leave' and before == 0 then
+  wake(0, 'first')
+end
+local waiting = redis.call('ZCOUNT', queue, low, high)
+if waiting == 0 and redis.call('ZCOUNT', queue, 0, epoch - 1) == 0 then
   redis.call('DEL', queue)
-  for _, waiter in ipairs(waiters) do
-    if waiter ~= me then
-      notify(waiter, 'reset')
-    end
-  end
-elseif is_new then
-  -- Fail before the first write if the ACL denies what the queue needs later.
-  redis.call('ZREM', queue, me)
-  turns()
-  local refusal = publish('', '')
-  if type(refusal) == 'table' then
-    return refusal
-  end
-  local _, last = entry(-1)
-  ticket = math.abs(last) + 1
 end
-if not unused_offer or action == 'reset' then
-  redis.call('ZADD', queue, ticket, me)
-end
-redis.call('PEXPIRE', queue, 10000)
--- A new waiter usually arrives while the last offer is on its way, and need not repeat it. One that
--- has lost its entry may be ahead of others that are about to return.
-if free and action == 'join' and (is_new and turns() == 0 or score ~= 0) then
-  offer_lock()
-end
-local count = turns()
-if score > 0 and ticket > score and rank == count then
-  -- A new waiter that stores a higher ticket can lose the first place to one that has seen it there.
-  wake(count, 'poll')
-elseif is_new and not lock then
-  -- A permit is offered on one node, so the others have not noticed if the first waiter is dead.
-  wake(count, 'ping')
-end
-local ahead = redis.call('ZRANK', queue, me) - count
-local reply = {
-  ticket, math.max(ahead, 0), tonumber(redis.call('ZSCORE', queue, me)), count, ttl, others(), score == 0 and 0 or 1,
-}
-if not lock and ahead == 0 and count > 0 then
-  local offered = redis.call('ZRANGE', queue, 0, count - 1, 'WITHSCORES')
-  for i = 2, #offered, 2 do
-    table.insert(reply, -1 - offered[i])
-  end
-end
-return reply
+return waiting

@@ -1,262 +1,301 @@
 package wait
 
 import (
+	"cmp"
+	"container/list"
+	"math"
+	"slices"
+	"sync"
 	"time"
 
-	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/queue"
 )
 
-// lineLinger is how long a contended line usually outlives its callers. A caller that returns meanwhile
-// finds its subscription in place, and knows that it must go to the back of the queue.
-const lineLinger = time.Second
+// attemptSlack is the time that a caller needs besides its attempt, to be scheduled and to start its work.
+const attemptSlack = 5 * time.Millisecond
 
-// returnTime is how long a process that has left the queue may take to rejoin it, if it loops.
-const returnTime = 50 * time.Millisecond
-
-type lineID struct {
-	key     string
-	permits int
-}
-
-// A line is the FIFO queue of this process's callers for one resource, and what they know about
-// the resource. The room's mutex guards it.
+// A line has the callers of this process for one resource, in order, and what their attempts have shown.
+// Only the callers with a seat contact the nodes. It does no I/O, and is safe for concurrent use.
 type line struct {
-	lineID
-	room *Room
+	seats         int
+	maxOutageTime time.Duration // see Config
 
-	waiters  waiterList // the seated ones come first
-	unseated *waiter    // the first without a seat
-	seats    int
-	removal  *time.Timer
+	mu      sync.Mutex // guards the fields below, and those of the callers
+	seated  []*caller
+	waiting list.List // of *caller, without a seat
+	late    list.List // likewise, and passed over because they are about to give up
 
-	queue          *node.Queue      // created on demand, and then constant
-	turns          map[string]*Turn // of seats and holders, by ID
-	turnsCreated   uint64
-	othersQueued   bool      // the queue held other processes when it last replied
-	othersQueuedAt time.Time // when it last did
-	queueFailed    bool      // a seat could not join it
-	progress       progress
-
-	mailbox     mailbox
-	releases    releaseListener
-	outsiders   outsiders
-	permitUse   permitUse
-	fastestNode int // in the last survey
-
-	outage   outage
-	lastErr  error // of the last attempt, unless that succeeded
-	answered bool  // a majority has replied since callers began to wait
+	attemptTime time.Duration // of the last attempt that a majority decided
+	outage      outage
+	lastErr     error // of the last attempt
+	answered    bool  // a majority has replied since the line was empty
 }
 
-func (r *Room) lineLocked(id lineID) *line {
-	l := r.lines[id]
-	if l == nil {
-		l = r.linePool.Get().(*line)
-		l.lineID = id
-		l.room = r
-		l.permitUse = newPermitUse(id.permits)
-		r.lines[id] = l
-	}
-	return l
+// A caller is one member of a line.
+type caller struct {
+	start    time.Time
+	deadline time.Time // zero for none
+
+	// The line's mutex guards these.
+	list         *list.List // nil while it has a seat
+	element      *list.Element
+	inherited    *queue.Entry
+	releasedHere bool
+	signaled     bool          // since it last asked for its position
+	wake         chan struct{} // capacity 1; created when it first sleeps
 }
 
-// enter adds a caller to its line.
-func (r *Room) enter(req Request) *waiter {
-	w := r.waiterPool.Get().(*waiter)
-	w.req = req
-	w.start = time.Now()
-	w.schedule = newSchedule(&r.cfg, &w.req, w.start)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.lineLocked(lineID{req.Key, req.Permits})
-	w.line = l
-	l.waiters.append(w)
-	if first := l.waiters.first; first.next == w && first.req.Backoff != nil { // see schedule.nextRetry
-		first.signalLocked()
+func (c *caller) timeLeft() time.Duration {
+	if c.deadline.IsZero() {
+		return math.MaxInt64
 	}
-	switch {
-	case l.seats < max(l.permits, 1):
-		l.seats++
-		w.granted = w.newSeatLocked()
-	case l.unseated == nil:
-		l.unseated = w
-	}
-	return w
+	return time.Until(c.deadline)
 }
 
-// newSeatLocked returns a seat that no other waiter has had. Most waiters of a long line need none yet.
-func (w *waiter) newSeatLocked() *seat {
-	if w.own == nil {
-		w.own = new(seat)
-	}
-	w.own.waiter = w
-	return w.own
-}
-
-// exit removes a caller from its line.
-func (w *waiter) exit() {
-	if w.timer != nil {
-		w.timer.Stop()
-	}
-	room := w.line.room
-	if abandoned := w.line.remove(w); abandoned != nil {
-		abandoned.leaveQueue()
-	}
-	// A seat that has acquired is not inherited, and one without a turn has had no events or timers.
-	if unshared := w.acquired && w.seat != nil && w.seat == w.own && w.own.turn == nil; unshared {
-		*w.own = seat{}
-		*w = waiter{own: w.own, wake: w.wake, timer: w.timer}
-		room.waiterPool.Put(w)
+func (c *caller) signalLocked() {
+	c.signaled = true
+	select {
+	case c.wake <- struct{}{}:
+	default:
 	}
 }
 
-// remove passes the seat of w to the next caller. It returns a turn that must leave the queue, or nil.
-func (l *line) remove(w *waiter) (abandoned *Turn) {
-	l.room.mu.Lock()
-	defer l.room.mu.Unlock()
-	if l.unseated == w {
-		l.unseated = w.next
+// A position is what a caller needs to know about its line.
+type position struct {
+	seated   bool
+	head     bool // it has had its seat longest
+	followed bool // it is not the only caller
+
+	inOutage  bool  // the last attempt has reached no quorum
+	outageErr error // set once that has lasted too long for a caller without Request.Wait
+
+	// These are events, which are reported once.
+	inherited    *queue.Entry // from the caller that had its seat before
+	releasedHere bool         // this process has released the resource
+}
+
+func (l *line) position(c *caller) position {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	at := position{
+		seated:       c.list == nil,
+		head:         l.seated[0] == c,
+		followed:     l.lenLocked() > 1,
+		inOutage:     l.outage.attempts > 0,
+		inherited:    c.inherited,
+		releasedHere: c.releasedHere,
 	}
-	led := l.waiters.first == w
-	l.waiters.remove(w)
-	if w.waited {
-		l.room.waits++
+	if l.outage.established && time.Since(c.start) >= minOutageWait {
+		at.outageErr = l.lastErr
 	}
-	if s := w.granted; s != nil {
-		abandoned = l.vacateLocked(s, w.acquired && s == w.seat)
+	c.inherited = nil
+	c.releasedHere = false
+	c.signaled = false
+	return at
+}
+
+// signals returns a channel that is ready when the position of c may have changed.
+func (l *line) signals(c *caller) <-chan struct{} {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.wake == nil {
+		c.wake = make(chan struct{}, 1)
 	}
-	switch first := l.waiters.first; {
-	case first == nil:
+	if c.signaled {
+		c.signalLocked()
+	}
+	return c.wake
+}
+
+func (l *line) lenLocked() int { return len(l.seated) + l.waiting.Len() + l.late.Len() }
+
+func (l *line) empty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.seated) == 0
+}
+
+// enter adds a caller at the back.
+func (l *line) enter(c *caller) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.lenLocked() == 1 {
+		l.seated[0].signalLocked()
+	}
+	if len(l.seated) < l.seats {
+		l.seated = append(l.seated, c)
+		return
+	}
+	c.moveLocked(&l.waiting)
+}
+
+// exit removes a caller. Its seat and its entry, which may be nil, go to the next. It returns the
+// entry if nobody is left to inherit it.
+func (l *line) exit(c *caller, entry *queue.Entry) (unwanted *queue.Entry) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.list != nil {
+		c.moveLocked(nil)
+		return nil
+	}
+	next := l.nextLocked()
+	if next == nil && l.late.Len() > 0 {
+		next = l.late.Front().Value.(*caller)
+	}
+	unwanted = l.passSeatLocked(c, next, entry)
+	if len(l.seated) == 0 {
 		l.outage = outage{}
 		l.lastErr = nil
 		l.answered = false
-		l.removeIfIdleLocked()
-	case led:
-		first.signalLocked()
 	}
-	return abandoned
+	return unwanted
 }
 
-// vacateLocked gives a seat to the next caller. A caller that gives up passes on its ticket too.
-// Otherwise a line of impatient callers would start over at the back again and again.
-func (l *line) vacateLocked(s *seat, acquired bool) (abandoned *Turn) {
-	next := l.unseated
-	if acquired || next == nil {
-		l.listenLocked(s, false)
-		s.offers.stop()
-		s.nudges.stop()
-		s.resets.stop()
-		if !acquired && s.turn != nil {
-			delete(l.turns, s.turn.id)
-			abandoned = s.turn
-		}
+// yield passes the seat and the entry of c on if it has no time left for an attempt, and another caller has.
+// It reports whether it did.
+func (l *line) yield(c *caller, entry *queue.Entry) bool {
+	if c.deadline.IsZero() {
+		return false
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.list != nil || l.hasTimeLocked(c) {
+		return false
+	}
+	next := l.nextLocked()
 	if next == nil {
-		l.seats--
-		return abandoned
+		return false
 	}
-	if acquired {
-		s = next.newSeatLocked()
-		s.behindHolder = true
+	l.passSeatLocked(c, next, entry)
+	c.moveLocked(&l.late)
+	return true
+}
+
+func (l *line) hasTimeLocked(c *caller) bool { return c.timeLeft() >= 2*l.attemptTime+attemptSlack }
+
+// nextLocked returns the first caller without a seat that has time for an attempt, or nil.
+func (l *line) nextLocked() *caller {
+	for l.waiting.Len() > 0 {
+		c := l.waiting.Front().Value.(*caller)
+		if l.hasTimeLocked(c) {
+			return c
+		}
+		c.moveLocked(&l.late)
 	}
-	l.unseated = next.next
-	s.waiter = next
-	next.granted = s
-	next.signalLocked()
 	return nil
 }
 
-// forEachSeatLocked calls f for the seats in order, until it returns false.
-func (l *line) forEachSeatLocked(f func(*seat) bool) {
-	for w := l.waiters.first; w != l.unseated && f(w.granted); w = w.next {
+// passSeatLocked gives the seat and the entry of c to next. If that is nil, it returns the entry.
+func (l *line) passSeatLocked(c, next *caller, entry *queue.Entry) (unwanted *queue.Entry) {
+	entry = cmp.Or(entry, c.inherited)
+	c.inherited = nil
+	i := slices.Index(l.seated, c)
+	l.seated = slices.Delete(l.seated, i, i+1)
+	if i == 0 && len(l.seated) > 0 {
+		l.seated[0].signalLocked()
+	}
+	if next == nil {
+		return entry
+	}
+	next.moveLocked(nil)
+	next.inherited = entry
+	next.signalLocked()
+	l.seated = append(l.seated, next)
+	return nil
+}
+
+// moveLocked takes c out of its list, and appends it to another unless that is nil.
+func (c *caller) moveLocked(to *list.List) {
+	if c.list != nil {
+		c.list.Remove(c.element)
+	}
+	c.list = to
+	if to != nil {
+		c.element = to.PushBack(c)
 	}
 }
 
-// contendedLocked reports whether other processes are known to want the resource.
-func (l *line) contendedLocked() bool { return l.crowdedLocked() || l.outsiders.seen() }
-
-// crowdedLocked reports whether other processes may be in the queue, so that a caller must join it too.
-func (l *line) crowdedLocked() bool {
-	returning := !l.othersQueuedAt.IsZero() && time.Since(l.othersQueuedAt) < returnTime
-	return l.othersQueued || returning || l.outsiders.mayBeQueued()
-}
-
-func (l *line) noteOthersLocked(queued bool) {
-	l.othersQueued = queued
-	if queued {
-		l.othersQueuedAt = time.Now()
+// released tells the first caller that this process has released the resource.
+func (l *line) released() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.seated) > 0 {
+		l.seated[0].releasedHere = true
+		l.seated[0].signalLocked()
 	}
 }
 
-func (l *line) idleLocked() bool { return l.waiters.first == nil && len(l.turns) == 0 }
-
-// removeIfIdleLocked removes an unused line, at once or after a delay. The caller must not use it afterwards.
-func (l *line) removeIfIdleLocked() {
-	switch {
-	case !l.idleLocked():
-	case !l.mailbox.open && !l.contendedLocked():
-		l.removeLocked()
-		// Only turns, timers and subscriptions can still refer to a line without waiters.
-		if unshared := l.queue == nil && l.removal == nil && l.releases.released == nil; unshared {
-			room := l.room
-			*l = line{}
-			room.linePool.Put(l)
+// record takes note of an attempt that began at start.
+func (l *line) record(outcome Outcome, start time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch outcome.Verdict {
+	case Acquired, Taken:
+		if l.outage.attempts > 0 {
+			l.outage = outage{}
+			l.signalAllLocked()
 		}
-	case l.removal == nil:
-		l.removal = time.AfterFunc(l.lingerLocked(), l.expire)
-	default:
-		l.removal.Reset(l.lingerLocked())
+		l.attemptTime = time.Since(start)
+		l.lastErr = outcome.Err
+		l.answered = true
+	case NoQuorum:
+		l.lastErr = outcome.Err
+		l.outage.add(start, l.maxOutageTime)
+		if l.outage.established {
+			l.signalAllLocked()
+		}
+	case Interrupted:
+		l.lastErr = cmp.Or(outcome.Err, l.lastErr)
 	}
 }
 
-// lingerLocked returns how long an idle line is kept. A manager that has waited only once may exist
-// for one request, and thousands of those must not keep a subscription each.
-func (l *line) lingerLocked() time.Duration {
-	if l.mailbox.open && l.room.waits <= 1 {
-		return returnTime
+func (l *line) signalAllLocked() {
+	for _, c := range l.seated {
+		c.signalLocked()
 	}
-	return lineLinger
-}
-
-func (l *line) expire() {
-	l.room.mu.Lock()
-	defer l.room.mu.Unlock()
-	if l.idleLocked() {
-		l.removeLocked()
+	for _, callers := range []*list.List{&l.waiting, &l.late} {
+		for e := callers.Front(); e != nil; e = e.Next() {
+			e.Value.(*caller).signalLocked()
+		}
 	}
 }
 
-func (l *line) removeLocked() {
-	if l.room.lines[l.lineID] == l {
-		delete(l.room.lines, l.lineID)
-		l.closeMailboxLocked()
-	}
+// noteAnswer records that a majority has replied, although not to an attempt.
+func (l *line) noteAnswer() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.answered = true
 }
 
-// A waiterList is a doubly linked list that allocates nothing.
-type waiterList struct{ first, last *waiter }
-
-func (list *waiterList) append(w *waiter) {
-	w.previous = list.last
-	if list.last == nil {
-		list.first = w
-	} else {
-		list.last.next = w
-	}
-	list.last = w
+// lastAnswer returns what a caller that gives up can report: whether a majority has replied, and why the
+// last attempt failed.
+func (l *line) lastAnswer() (answered bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.answered, l.lastErr
 }
 
-func (list *waiterList) remove(w *waiter) {
-	if w.previous == nil {
-		list.first = w.next
-	} else {
-		w.previous.next = w.next
+// Without Request.Wait, a caller gives up when an outage has lasted for minOutageWait of its wait
+// and minOutageAttempts in a row, or for fewer that took Config.MaxOutageTime.
+const (
+	minOutageWait     = time.Second
+	minOutageAttempts = 3
+)
+
+// An outage is a line's series of attempts that reached no quorum.
+type outage struct {
+	since       time.Time
+	attempts    int
+	took        time.Duration
+	established bool
+}
+
+func (o *outage) add(start time.Time, maxTime time.Duration) {
+	if o.attempts == 0 {
+		o.since = start
 	}
-	if w.next == nil {
-		list.last = w.previous
-	} else {
-		w.next.previous = w.previous
-	}
-	w.previous = nil
-	w.next = nil
+	o.attempts++
+	o.took += time.Since(start)
+	slow := maxTime > 0 && o.took >= maxTime
+	o.established = (o.attempts >= minOutageAttempts || slow) && time.Since(o.since) >= minOutageWait
 }

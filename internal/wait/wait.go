@@ -1,153 +1,277 @@
-// Package wait decides whose turn it is to acquire a lock.
+// Package wait decides when a caller tries to acquire a lock. It rests on one rule: only the first waiter tries.
 //
-// It is advisory. It never writes a lock's key: it calls an [Acquirer], and only that can grant
-// the lock. A mistake here, or the loss of a queue, costs order or time, and never safety.
+// Three parts work together, and none of them knows the others:
 //
-// Callers wait at two levels:
+//   - The line (line.go) has the callers of this process, in order. It gives the first of them a seat, or
+//     the first few if the resource admits several holders.
+//   - The queue (package queue) has the seated callers of all processes, in order, on the nodes.
+//   - The [Resource] makes one attempt.
 //
-//   - Within a process, the callers for one resource form a line (line.go). Only the first has a seat
-//     and contacts the nodes, or the first n if the resource has n permits.
-//   - Each seat has a ticket in a queue on every node (queue.go, queue.lua). A holder that came through
-//     the queue sends a handoff behind its release (turn.go), and the nodes offer the lock to the next ticket.
+// This file has the loop that connects them:
 //
-// The seats also poll the queue about once a second, which covers expiry, lost messages, data loss
-// and frozen waiters (poll.go). If the holder did not come through the queue, or the nodes have
-// none, they rely on the release channel (releases.go) and on retries (retry.go). Processes that wait
-// without the queue get their share through outsiders.go.
+//	wait for a seat
+//	if no waiters are known: try, and return if it succeeds
+//	join the queue
+//	loop:
+//	    if first or invited: try; on success return; otherwise listen for releases
+//	    sleep until woken, invited, or it is time to retry or to renew the entry
 //
-// Most tests use the public API: see queue_test.go and outsider_test.go in package redlock.
+// A waiter that has acquired leaves the queue, which wakes the next (turn.go). If it has seen
+// more free permits than it needs, it invites one waiter to each.
+//
+// All of this is advisory. Only the resource grants a lock, so a mistake here costs order or time,
+// and never safety.
 package wait
 
 import (
 	"context"
-	"sync"
 	"time"
 
-	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/queue"
 )
 
-// Config configures a [Room].
-type Config struct {
-	Nodes []*node.Node
-	Owner string // labels this process's waiters
+// minFirstAttempt keeps a short Request.Wait from failing on a free lock while the manager connects.
+const minFirstAttempt = time.Second
 
-	RetryDelayMin, RetryDelayMax time.Duration // of the default backoff
+// A waiter is one call of [Room.Wait]. Only the caller's goroutine uses it.
+type waiter struct {
+	req      Request
+	room     *Room
+	gate     *turnstile
+	caller   caller
+	schedule schedule
 
-	Timeout       time.Duration // for a majority to reply about a queue
-	MaxOutageTime time.Duration // of failed attempts that make an outage however few they are; 0 for no limit
-}
+	// limit ends with the caller's context or Request.Wait. ctx lasts for minFirstAttempt until it is
+	// clear that the resource is busy, and is limit from then on.
+	ctx, limit context.Context
 
-// A Request describes one caller's wait.
-type Request struct {
-	Acquirer Acquirer
-	Key      string
-	Permits  int           // 0 for a plain lock
-	TTL      time.Duration // the caller's, as a guess at that of other holders
-
-	Wait     time.Duration                   // 0 for no limit, in which case an outage ends the wait
-	Attempts int                             // 0 for no limit
-	Backoff  func(attempt int) time.Duration // nil for the default
-}
-
-// An Acquirer acquires locks for one caller. It is called on the caller's goroutine.
-type Acquirer interface {
-	// Acquire makes one attempt.
-	Acquire(ctx context.Context, a Attempt) Outcome
-
-	// HeldHere reports whether another caller of this process has the lock, so that [Room.Ended] will follow.
-	HeldHere() bool
-}
-
-// An Attempt is the argument of [Acquirer.Acquire].
-type Attempt struct {
-	Permit  int   // node.NoPermit for a plain lock
-	ReadTTL bool  // a failure is likely, and should report Outcome.Expiry
-	Turn    *Turn // for the lock to keep until it ends; may be nil
-}
-
-// An Outcome is the result of an attempt.
-type Outcome struct {
-	Verdict Verdict
-	Err     error // nil if acquired, and may be nil if the attempt was interrupted
-
-	// These describe the holder of a lock that is taken.
-	Expiry  time.Duration // how long it lasts; 0 if that is not known
-	Foreign string        // its token, if another library has generated that
-}
-
-// A Verdict classifies an [Outcome].
-type Verdict uint8
-
-// The verdicts.
-const (
-	Acquired    Verdict = iota
-	Taken               // a majority replied, but did not grant the lock
-	NoQuorum            // no majority replied
-	Interrupted         // by the context
-	Failed              // retrying is pointless
-)
-
-// A Result is the end of a wait.
-type Result struct {
-	Acquired bool
-	Waited   bool  // the caller could not proceed at once
-	Err      error // why the last attempt for the resource failed, possibly another caller's; may be nil
-	Stopped  bool  // the context, Request.Wait or the room's context ended the wait
-	Answered bool  // with Stopped: a majority has replied since callers began to wait
-}
-
-// A Room holds the waiting callers of one manager. It is safe for concurrent use.
-type Room struct {
-	cfg     Config
-	ctx     context.Context // ends all waits
-	surveys chan struct{}   // limits the surveys in flight
-
-	// Calls that have not used the queue reuse these, which saves a third of their garbage.
-	waiterPool, linePool sync.Pool
-
-	// mu guards the fields below, and the lines with their waiters, seats and turns. Sending to a node is
-	// forbidden while it is held, because a result can be delivered at once.
-	mu        sync.Mutex
-	lines     map[lineID]*line
-	listeners map[string][]listener // by the key whose releases they want
-	waits     int64                 // the calls that have had to wait
-}
-
-// NewRoom returns an empty room. Its waits end when ctx is done.
-func NewRoom(ctx context.Context, cfg Config) *Room {
-	return &Room{
-		cfg:        cfg,
-		ctx:        ctx,
-		surveys:    make(chan struct{}, maxSurveys),
-		waiterPool: sync.Pool{New: func() any { return new(waiter) }},
-		linePool:   sync.Pool{New: func() any { return new(line) }},
-		lines:      make(map[lineID]*line),
-		listeners:  make(map[string][]listener),
-	}
+	entry     *queue.Entry // nil until it needs one
+	joinAt    time.Time    // see barge
+	attempted bool
+	waited    bool
+	outcome   Outcome // of the last attempt
 }
 
 // Wait makes attempts, when it is the caller's turn, until one succeeds or the wait ends.
 func (r *Room) Wait(ctx context.Context, req Request) Result {
-	w := r.enter(req)
+	w := &waiter{req: req, room: r, ctx: ctx, limit: ctx}
+	if req.Wait > 0 {
+		var cancel context.CancelFunc
+		w.limit, cancel = context.WithTimeout(ctx, req.Wait)
+		defer cancel()
+		w.ctx, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
+		defer cancel()
+	}
+	w.enter()
 	defer w.exit()
-	result := w.run(ctx)
+	result := w.run()
 	result.Waited = w.waited
 	return result
 }
 
-// Contended reports whether anyone, here or elsewhere, is known to wait for a resource. It does no I/O.
-func (r *Room) Contended(key string, permits int) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.lines[lineID{key, permits}]
-	if l == nil {
-		return false
+func (w *waiter) run() Result {
+	for w.ctx.Err() == nil && w.room.ctx.Err() == nil {
+		at := w.gate.line.position(&w.caller)
+		if at.inherited != nil {
+			w.entry = at.inherited
+			w.schedule.retryWithin(0)
+		}
+		switch {
+		case at.outageErr != nil && w.req.Wait == 0:
+			return Result{Err: at.outageErr}
+		case w.schedule.over(): // the last attempt is made even if it is not the caller's turn
+			w.try(Attempt{Last: true})
+			if w.outcome.Verdict != Interrupted {
+				return Result{Acquired: w.outcome.Verdict == Acquired, Err: w.outcome.Err}
+			}
+		case w.mayBarge(at):
+			w.barge()
+		case !at.seated:
+			w.ctx = w.limit
+			w.sleep(never)
+		case at.inOutage:
+			w.awaitNodes(at)
+		default:
+			w.awaitTurn(at)
+		}
+		if w.outcome.Verdict == Acquired || w.outcome.Verdict == Failed {
+			return Result{Acquired: w.outcome.Verdict == Acquired, Err: w.outcome.Err}
+		}
 	}
-	waitsHere := l.waiters.first != nil
-	if permits > 0 { // a caller with a seat may be about to find another permit free
-		waitsHere = l.unseated != nil || l.releases.seats > 0
-	}
-	return waitsHere || l.contendedLocked()
+	answered, err := w.gate.line.lastAnswer()
+	return Result{Stopped: true, Err: err, Answered: answered}
 }
 
-func (r *Room) majority() int { return len(r.cfg.Nodes)/2 + 1 }
+// mayBarge reports whether the caller may try without the queue, as a new caller of a [sync.Mutex] may.
+// The callers for a lock take turns even at that, because only one of them can succeed.
+func (w *waiter) mayBarge(at position) bool {
+	isNew := !w.attempted && w.entry == nil
+	return isNew && (at.seated || !w.req.exclusive()) && !w.gate.contended()
+}
+
+// barge makes the first attempt. Behind a holder in this process, it first waits briefly for the release,
+// so that short holds pass from one caller to the next without the queue.
+func (w *waiter) barge() {
+	if w.req.Resource.HeldHere() {
+		if w.joinAt.IsZero() {
+			w.joinAt = time.Now().Add(min(shortHold, w.caller.timeLeft()/2))
+		}
+		if time.Now().Before(w.joinAt) {
+			w.sleep(w.joinAt)
+			return
+		}
+	}
+	if !w.yield() {
+		w.try(Attempt{})
+	}
+}
+
+// awaitTurn is one step of a waiter in the queue: it tries if it is first or invited, and otherwise sleeps.
+func (w *waiter) awaitTurn(at position) {
+	if w.entry == nil {
+		w.entry = w.gate.newEntry(w.attempted && !w.req.Resource.HeldHere())
+	}
+	status, renewAt := w.entry.Sync()
+	if status.Behind {
+		w.gate.line.noteAnswer()
+	}
+	if status.Behind || status.NoQueue && !at.head {
+		w.ctx = w.limit
+	}
+	// Without a queue everybody is first, and it is enough that one caller of this process tries.
+	first := status.First && (at.head || !status.NoQueue)
+	woken := status.Woken || at.releasedHere && !w.gate.contended()
+	if woken {
+		w.schedule.retryWithin(0)
+	}
+	retryAt := never
+	if first {
+		retryAt = w.schedule.nextRetry(at.followed)
+	}
+	if status.Invitation == "" && time.Now().Before(retryAt) {
+		w.sleep(earlier(retryAt, renewAt))
+		return
+	}
+	if w.yield() {
+		return
+	}
+	attempt := Attempt{First: first, Invitation: status.Invitation}
+	if !status.NoQueue {
+		attempt.Leave = w.leave
+	}
+	w.try(attempt)
+	if !first || w.outcome.Verdict != Taken {
+		return
+	}
+	// The release of a permit wakes the first waiter through the queue. Subscribing to the releases of
+	// all permits is worth it only once that has failed to happen for a retry delay.
+	if w.req.exclusive() || status.NoQueue || !woken && status.Invitation == "" {
+		w.gate.listen(w.entry, w.req.Resource)
+	}
+	if !status.NoQueue { // a long backoff must not hold up the queue
+		w.schedule.retryWithin(queue.RenewInterval)
+	}
+}
+
+// awaitNodes is one step of a waiter whose attempts reach no quorum. It leaves the queue, where it would
+// only waste its turn, and keeps its ticket. One caller of this process retries.
+func (w *waiter) awaitNodes(at position) {
+	if w.entry != nil && w.entry.Joined() {
+		w.leave()
+	}
+	retryAt := never
+	if at.head {
+		retryAt = w.schedule.nextRetry(at.followed)
+	}
+	if time.Now().Before(retryAt) {
+		w.ctx = w.limit
+		w.sleep(retryAt)
+		return
+	}
+	w.try(Attempt{First: true})
+}
+
+func (w *waiter) leave(invitations ...string) { w.gate.send(w.entry.Leave(invitations...)) }
+
+// yield lets the next caller go first if this one has no time left for an attempt, and reports whether it
+// has. Under overload, the turn would otherwise always go to the caller that is about to give up.
+func (w *waiter) yield() bool {
+	if !w.gate.line.yield(&w.caller, w.entry) {
+		return false
+	}
+	w.entry = nil
+	return true
+}
+
+// try makes an attempt, and shares its outcome with the line.
+func (w *waiter) try(a Attempt) {
+	a.ReadTTL = w.attempted
+	a.Turn = w.room.newTurn(w.req.Queue, w.entry)
+	start := time.Now()
+	w.outcome = w.req.Resource.Try(w.ctx, a)
+	w.attempted = true
+	w.ctx = w.limit
+	w.gate.line.record(w.outcome, start)
+	if (w.outcome.Verdict == Taken || w.outcome.Verdict == NoQuorum) && !w.schedule.over() {
+		w.waited = true
+		w.schedule.fail(w.outcome)
+	}
+}
+
+// sleep waits for news from the line or the queue, or until the given time.
+func (w *waiter) sleep(until time.Time) {
+	w.waited = true
+	var changed <-chan struct{}
+	if w.entry != nil {
+		changed = w.entry.Changed()
+	}
+	var due <-chan time.Time
+	if until = earlier(until, w.schedule.nextCount()); until != never {
+		d := time.Until(until)
+		if d <= 0 {
+			return
+		}
+		timer := time.NewTimer(d)
+		defer timer.Stop()
+		due = timer.C
+	}
+	select {
+	case <-due:
+	case <-changed:
+	case <-w.gate.line.signals(&w.caller):
+	case <-w.ctx.Done():
+	case <-w.room.ctx.Done():
+	}
+}
+
+func (w *waiter) enter() {
+	start := time.Now()
+	w.schedule = newSchedule(&w.room.cfg, &w.req, start)
+	w.caller.start = start
+	w.caller.deadline, _ = w.limit.Deadline()
+	w.gate = w.room.open(w.req.Queue)
+	w.gate.line.enter(&w.caller)
+}
+
+// exit leaves the queue and the line. A caller that gives up passes its entry to the next, because a
+// line of impatient callers would otherwise start over at the back again and again.
+func (w *waiter) exit() {
+	if w.outcome.Verdict == Acquired && w.entry != nil {
+		w.gate.acquired(w.entry, w.req.exclusive())
+		w.entry = nil
+	}
+	if unwanted := w.gate.line.exit(&w.caller, w.entry); unwanted != nil && unwanted.Joined() {
+		w.gate.send(unwanted.Leave())
+	}
+	w.room.close(w.gate)
+}
+
+// never is later than any time at which something is due.
+var never = time.Unix(1<<40, 0)
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}

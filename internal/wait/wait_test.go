@@ -2,165 +2,87 @@ package wait
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
-	"fmt"
-	"log/slog"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/redlock-go/redlock/internal/node"
-	"github.com/redlock-go/redlock/internal/settings"
-	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/queue"
+	"github.com/redlock-go/redlock/internal/testing/fakenode"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-var errTaken = errors.New("taken")
+// A flag is the simplest possible resource: a lock in memory, which announces no release.
+type flag struct {
+	free     chan struct{}
+	attempts chan int // the process of each
+}
 
-// A process is a room on one in-memory server, with the simplest possible lock as its Acquirer.
+// A process is a room, and its caller for the flag.
 type process struct {
 	*Room
-	server *fakeredis.Node
+	flag   *flag
+	number int
 	turn   *Turn
 }
 
-func newProcess(t *testing.T, net *fakeredis.Net, server *fakeredis.Node, owner string) *process {
-	n := node.New(node.Config{
-		Settings:     settings.Node{Host: "10.0.0.1", Port: 6379, Dialer: net.DialContext, ConnectTimeout: time.Second},
-		ReplyTimeout: time.Second,
-		Registry:     node.NewRegistry(),
-		Log:          func(slog.Level, string, ...any) {},
-		OnHealth:     func(error, time.Duration) {},
-		OnReturn:     func() {},
-	})
-	t.Cleanup(n.Close)
-	return &process{server: server, Room: NewRoom(t.Context(), Config{
-		Nodes: []*node.Node{n}, Owner: owner, RetryDelayMin: time.Minute, RetryDelayMax: time.Minute, Timeout: time.Second,
-	})}
-}
-
-func (p *process) Acquire(_ context.Context, a Attempt) Outcome {
-	if p.server.Do("SET", "a", rand.Text(), "NX") != "+OK\r\n" {
-		return Outcome{Verdict: Taken, Err: errTaken}
+func (p *process) Try(_ context.Context, a Attempt) Outcome {
+	p.flag.attempts <- p.number
+	select {
+	case <-p.flag.free:
+		p.turn = a.Turn
+		return Outcome{Verdict: Acquired}
+	default:
+		return Outcome{Verdict: Taken}
 	}
-	p.turn = a.Turn
-	return Outcome{Verdict: Acquired}
 }
 
-func (p *process) HeldHere() bool { return false }
+func (*process) Keys() []string { return []string{"a"} }
+func (*process) HeldHere() bool { return false }
 
-func (p *process) release() {
-	p.server.Do("DEL", "a")
-	p.server.Do("PUBLISH", "redlock:released:0:a", "")
-	if h := p.turn.Handoff(); h != nil {
-		p.cfg.Nodes[0].Send(h.Call())
+func (f *flag) takeAttempts() (all []int) {
+	for len(f.attempts) > 0 {
+		all = append(all, <-f.attempts)
 	}
-	p.Ended("a", p.turn)
+	return slices.Compact(all)
 }
 
-func (p *process) wait(ctx context.Context) Result {
-	return p.Wait(ctx, Request{Acquirer: p, Key: "a", TTL: time.Minute})
-}
-
-// Processes are served in order, one that gives up is skipped, and nothing remains afterwards.
-func TestRoom_Order(t *testing.T) {
+// Only the first waiter tries, one that gives up is skipped, and nothing remains afterwards.
+func TestRoom_Wait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := fakeredis.NewNet()
-		server := net.Start(t, "10.0.0.1:6379")
-		holder := newProcess(t, net, server, "holder")
-		if result := holder.wait(t.Context()); !result.Acquired || result.Waited {
-			t.Fatalf("Wait = %+v, want the lock at once", result)
-		}
-		all := []*process{holder}
-		served := make(chan string, 4)
-		for i := range cap(served) {
-			p := newProcess(t, net, server, fmt.Sprint(i))
+		servers := fakenode.Start(t, 1)
+		f := &flag{free: make(chan struct{}, 1), attempts: make(chan int, 1000)}
+		var all []*process
+		served := make(chan int, 4)
+		for i, seconds := range []time.Duration{9, 1, 9, 9} {
+			p := &process{flag: f, number: i, Room: NewRoom(t.Context(), Config{
+				Queues: queue.NewClient(servers.Connect(t), ""), RetryDelayMin: time.Minute, RetryDelayMax: time.Minute,
+			})}
 			all = append(all, p)
-			ctx, cancel := context.WithTimeout(t.Context(), time.Duration([]int{9, 1, 9, 9}[i])*time.Second)
-			defer cancel()
 			go func() {
-				if p.wait(ctx).Acquired {
-					served <- p.cfg.Owner
-					p.release()
+				if p.Wait(t.Context(), Request{Resource: p, Queue: queue.ID{Key: "a"}, Wait: seconds * time.Second}).Acquired {
+					served <- p.number
+					f.free <- struct{}{}
+					p.Ended("a", p.turn)
 				}
 			}()
 			faketime.Advance(time.Millisecond)
 		}
-		faketime.Advance(2 * time.Second)
-		want := []string{"0", "2", "3"}
-		if owners, total := holder.Waiters(t.Context(), "a"); !slices.Equal(owners, want) || total != len(want) {
-			t.Errorf("Waiters = %q, %d; want %q", owners, total, want)
+		f.takeAttempts()
+		faketime.Advance(3 * time.Second)
+		f.free <- struct{}{}
+		want := []int{0, 2, 3}
+		if got := []int{<-served, <-served, <-served}; !slices.Equal(got, want) {
+			t.Errorf("served %v, want %v", got, want)
 		}
-		holder.release()
-		if got := []string{<-served, <-served, <-served}; !slices.Equal(got, want) {
-			t.Errorf("served %q, want %q", got, want)
+		if got := f.takeAttempts(); !slices.Equal(got, want) {
+			t.Errorf("the attempts came from %v, want %v", got, want)
 		}
-		faketime.Advance(2 * lineLinger)
+		faketime.Advance(2 * lingerTime)
 		for _, p := range all {
-			if len(p.lines) > 0 || len(p.listeners) > 0 || len(server.Keys()) > 0 {
-				t.Errorf("%s keeps %v and %v, and the server %q", p.cfg.Owner, p.lines, p.listeners, server.Keys())
-			}
+			require.Equal(t, "turnstiles", len(p.turnstiles), 0)
 		}
-	})
-}
-
-// Attempts that events bring forward use up no time, and those that are left out do.
-func TestSchedule_End(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		start := time.Now()
-		s := newSchedule(new(Config), &Request{Attempts: 4, Backoff: func(n int) time.Duration {
-			return time.Duration(n) * time.Second
-		}}, start)
-		s.fail(Outcome{Verdict: Taken})
-		s.skip()
-		for range 5 {
-			s.fail(Outcome{Verdict: Taken})
-		}
-		if got := s.end.Sub(start); !s.spent() || got != 6*time.Second {
-			t.Errorf("spent = %t and end = %v, want true and 6s", s.spent(), got)
-		}
-	})
-}
-
-// Pauses that no outsider uses take a tenth of the time at most, and grow until a poller can use one.
-func TestOutsiders_Budget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var o outsiders
-		var paused, longest time.Duration
-		start := time.Now()
-		for time.Since(start) < time.Minute {
-			o.released()
-			o.counted(1, true)
-			paused += o.pause
-			longest = max(longest, o.pause)
-			faketime.Advance(o.pause)
-			o.attempted(Outcome{Verdict: Acquired}, causeOffer)
-			faketime.Advance(time.Millisecond)
-		}
-		if paused > time.Minute/10+maxPause || longest != maxPause {
-			t.Errorf("paused for %v of a minute, and for %v at a time", paused, longest)
-		}
-	})
-}
-
-// A message fires once with a majority of its copies, and after a delay with fewer.
-func TestEvent_Copies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := NewRoom(t.Context(), Config{Nodes: make([]*node.Node, 3)})
-		var e event
-		var fired []bool
-		for _, senders := range [][]int{{0, 1, 2}, {1}, {2, 0}} {
-			r.mu.Lock()
-			for _, sender := range senders {
-				e.add(r, sender, func(majority bool) { fired = append(fired, majority) })
-			}
-			r.mu.Unlock()
-			faketime.Advance(stragglerWait)
-		}
-		if want := []bool{true, false, true}; !slices.Equal(fired, want) {
-			t.Errorf("fired %v, want %v", fired, want)
-		}
+		require.Equal(t, "keys", len(servers.Nodes[0].Keys()), 0)
 	})
 }

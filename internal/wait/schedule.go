@@ -34,6 +34,21 @@ func (s *schedule) limited() bool { return s.req.Attempts > 0 }
 // spent reports whether only the last attempt remains, which is due at s.end.
 func (s *schedule) spent() bool { return s.limited() && s.delays == s.req.Attempts-1 }
 
+// over reports whether the last attempt is due.
+func (s *schedule) over() bool { return s.spent() && !time.Now().Before(s.end) }
+
+// nextCount counts the attempts that have been left out by now, and returns when the next one is due.
+func (s *schedule) nextCount() time.Time {
+	if !s.limited() {
+		return never
+	}
+	for !s.spent() && !time.Now().Before(s.end) {
+		s.draw(false)
+		s.end = s.end.Add(max(s.delay, minSkipDelay))
+	}
+	return s.end
+}
+
 // fail plans the retry after a failed attempt.
 func (s *schedule) fail(outcome Outcome) {
 	now := time.Now()
@@ -41,7 +56,7 @@ func (s *schedule) fail(outcome Outcome) {
 		// No notification announces the end of an outage, so a caller that waits for it keeps its pace.
 		steady := outcome.Verdict == NoQuorum && s.req.Wait > 0
 		s.draw(steady)
-		s.end = later(s.end, now).Add(s.delay)
+		s.end = s.end.Add(max(now.Sub(s.end), 0) + s.delay)
 	}
 	s.failedAt = now
 	s.retryAt = now.Add(s.delay)
@@ -50,6 +65,10 @@ func (s *schedule) fail(outcome Outcome) {
 	}
 	if outcome.Expiry > 0 {
 		s.retryWithin(outcome.Expiry)
+	}
+	// Such a holder's rivals poll too. With the default delays, this is a little more often than redsync does.
+	if outcome.Unannounced && s.req.Backoff == nil {
+		s.retryWithin(s.baseDelay() / 2)
 	}
 }
 
@@ -61,12 +80,6 @@ func (s *schedule) nextRetry(followed bool) time.Time {
 	return s.retryAt
 }
 
-// skip counts an attempt that is left out.
-func (s *schedule) skip() {
-	s.draw(false)
-	s.end = s.end.Add(max(s.delay, minSkipDelay))
-}
-
 func (s *schedule) retryWithin(d time.Duration) { s.retryAt = earlier(s.retryAt, time.Now().Add(d)) }
 
 // draw determines the next delay. By default it grows from the fourth on, unless steady is set.
@@ -75,43 +88,14 @@ func (s *schedule) draw(steady bool) {
 	if s.req.Backoff != nil {
 		s.delay = max(s.req.Backoff(s.delays), 0)
 	} else {
-		low, high := s.cfg.RetryDelayMin, s.cfg.RetryDelayMax
-		s.delay = low + jitter(high-low)
+		s.delay = s.baseDelay()
 		if !steady {
-			s.delay += time.Duration(min(max(s.delays-3, 0), 5)) * (low + high) / 2
+			s.delay += time.Duration(min(max(s.delays-3, 0), 5)) * (s.cfg.RetryDelayMin + s.cfg.RetryDelayMax) / 2
 		}
 	}
 	s.longest = max(s.longest, s.delay)
 }
 
-// Without Request.Wait, a caller gives up when an outage has lasted for minOutageWait of its wait
-// and minOutageAttempts in a row, or for fewer that took Config.MaxOutageTime.
-const (
-	minOutageWait     = time.Second
-	minOutageAttempts = 3
-)
-
-// An outage is a line's series of attempts that reached no quorum.
-type outage struct {
-	since    time.Time
-	attempts int
-	took     time.Duration
-}
-
-func (o *outage) add(start time.Time) {
-	if o.attempts == 0 {
-		o.since = start
-	}
-	o.attempts++
-	o.took += time.Since(start)
-}
-
-func (o *outage) established(maxTime time.Duration) bool {
-	slow := maxTime > 0 && o.took >= maxTime
-	return (o.attempts >= minOutageAttempts || slow) && time.Since(o.since) >= minOutageWait
-}
-
-// jitter returns a random duration in [0, d].
-func jitter(d time.Duration) time.Duration {
-	return rand.N(d + 1) //nolint:gosec // jitter needs no secrecy
+func (s *schedule) baseDelay() time.Duration {
+	return s.cfg.RetryDelayMin + rand.N(s.cfg.RetryDelayMax-s.cfg.RetryDelayMin+1) //nolint:gosec // it needs no secrecy
 }

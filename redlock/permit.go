@@ -1,0 +1,131 @@
+package redlock
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/permits"
+	"github.com/redlock-go/redlock/internal/wait"
+)
+
+// maxSurveyedKeys limits the keys of the surveys in flight. On a cluster, each is a command.
+const maxSurveyedKeys = 2 * maxPermits
+
+// anyPermit is the [wait.Resource] for a semaphore. An invitation is the number of a free permit.
+type anyPermit struct{ a *acquisition }
+
+func (p anyPermit) Keys() []string {
+	keys := make([]string, p.a.opts.permits)
+	for permit := range keys {
+		keys[permit] = permits.Key(p.a.opts.key, permit)
+	}
+	return keys
+}
+
+func (anyPermit) HeldHere() bool { return false }
+
+func (p anyPermit) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
+	a := p.a
+	pool := &permitPool{ctx: ctx, a: a, attempt: attempt}
+	search := permits.Search{Pool: pool, Claims: &a.m.permitClaims, Key: a.opts.key, Size: a.opts.permits}
+	var ended bool
+	switch invited, err := strconv.Atoi(attempt.Invitation); {
+	case err == nil && invited >= 0 && invited < a.opts.permits:
+		ended = search.Try(invited) || attempt.First && search.All()
+	case attempt.First:
+		ended = search.All()
+	default:
+		ended = search.Quick() || attempt.Last && search.All()
+	}
+	switch {
+	case ended:
+		return pool.outcome
+	case a.m.interrupted(ctx):
+		return wait.Outcome{Verdict: wait.Interrupted}
+	}
+	return wait.Outcome{Verdict: wait.Taken} // what an attempt says about one permit does not apply to the semaphore
+}
+
+// A permitPool is the [permits.Pool] of one attempt.
+type permitPool struct {
+	ctx     context.Context
+	a       *acquisition
+	attempt wait.Attempt
+	outcome wait.Outcome // for the last permit
+}
+
+func (p *permitPool) HeldHere(permit int) bool {
+	return p.a.m.held.get(permits.Key(p.a.opts.key, permit)) != nil
+}
+
+// Try leaves the queue at once, because a permit that seems free nearly always is. The next waiter then
+// looks for one a round trip sooner.
+func (p *permitPool) Try(permit int, spare []int) (taken bool) {
+	if leave := p.attempt.Leave; leave != nil {
+		p.attempt.Leave = nil
+		invitations := make([]string, len(spare))
+		for i, permit := range spare {
+			invitations[i] = strconv.Itoa(permit)
+		}
+		leave(invitations...)
+	}
+	p.a.key = permits.Key(p.a.opts.key, permit)
+	p.outcome = p.a.tryKey(p.ctx, p.attempt.Turn)
+	return p.outcome.Verdict == wait.Taken
+}
+
+func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
+	q := p.a.m.quorum
+	room := q.newSurveys
+	if p.attempt.First {
+		room = q.waiterSurveys
+	}
+	if p.a.m.interrupted(p.ctx) || room.Acquire(p.ctx, int64(len(candidates))) != nil {
+		return nil, nil
+	}
+	defer room.Release(int64(len(candidates)))
+	keys := make([]string, len(candidates))
+	for i, permit := range candidates {
+		keys[i] = permits.Key(p.a.opts.key, permit)
+	}
+	r := newRound(q)
+	for _, n := range q.nodes {
+		n.Survey(keys, r)
+	}
+	timeout := p.a.m.adviceTimeouts()
+	r.wait(p.ctx, timeout, tally.decided)
+	free, unknown, undecided := classifyPermits(candidates, r.votes())
+	if len(free) == 0 && undecided {
+		roundTrip := max(time.Since(r.start), minSurveyWait)
+		q.sleep(p.ctx, min(roundTrip, timeout.straggler), r.reached(tally.complete, make(chan struct{}, 1)))
+		free, unknown, _ = classifyPermits(candidates, r.votes())
+	}
+	return free, unknown
+}
+
+// minSurveyWait is the least that a survey waits for the nodes that could show a permit to be free.
+const minSurveyWait = 5 * time.Millisecond
+
+// classifyPermits returns the permits that are free on a majority, and those about which no majority has
+// replied. It also reports whether the pending votes could make another one free.
+func classifyPermits(candidates []int, surveys votes) (free, unknown []int, undecided bool) {
+	quorum, pending := majority(len(surveys)), surveys.tally().pending()
+	for i, permit := range candidates {
+		var states [node.KeyExists + 1]int
+		for _, r := range surveys {
+			if r.Vote == node.Yes {
+				states[r.Advice.Keys[i]]++
+			}
+		}
+		switch {
+		case states[node.KeyFree] >= quorum:
+			free = append(free, permit)
+		case states[node.KeyFree]+states[node.KeyExists] < quorum:
+			unknown = append(unknown, permit)
+		}
+		undecided = undecided || states[node.KeyFree] < quorum && states[node.KeyFree]+pending >= quorum
+	}
+	return free, unknown, undecided
+}
