@@ -41,9 +41,9 @@ type waiter struct {
 	caller   caller
 	schedule schedule
 
-	// limit ends with the caller's context or Request.Wait. ctx lasts for minFirstAttempt until it is
-	// clear that the resource is busy, and is limit from then on.
-	ctx, limit context.Context
+	limit context.Context // ends with the caller's context or Request.Wait
+	first context.Context // likewise, but not within minFirstAttempt; for the first attempt
+	ctx   context.Context // for the loop: first until the resource is known to be busy, and then limit
 
 	entry     *queue.Entry // nil until it needs one
 	joinAt    time.Time    // see barge
@@ -54,14 +54,15 @@ type waiter struct {
 
 // Wait makes attempts, when it is the caller's turn, until one succeeds or the wait ends.
 func (r *Room) Wait(ctx context.Context, req Request) Result {
-	w := &waiter{req: req, room: r, ctx: ctx, limit: ctx}
+	w := &waiter{req: req, room: r, limit: ctx, first: ctx}
 	if req.Wait > 0 {
 		var cancel context.CancelFunc
 		w.limit, cancel = context.WithTimeout(ctx, req.Wait)
 		defer cancel()
-		w.ctx, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
+		w.first, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
 		defer cancel()
 	}
+	w.ctx = w.first
 	w.enter()
 	defer w.exit()
 	result := w.run()
@@ -207,8 +208,12 @@ func (w *waiter) yield() bool {
 func (w *waiter) try(a Attempt) {
 	a.ReadTTL = w.attempted
 	a.Turn = w.room.newTurn(w.req.Queue, w.entry)
+	ctx := w.limit
+	if !w.attempted {
+		ctx = w.first
+	}
 	start := time.Now()
-	w.outcome = w.req.Resource.Try(w.ctx, a)
+	w.outcome = w.req.Resource.Try(ctx, a)
 	w.attempted = true
 	w.ctx = w.limit
 	w.gate.line.record(w.outcome, start)

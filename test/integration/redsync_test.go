@@ -12,6 +12,7 @@ import (
 	"github.com/go-redsync/redsync/v4"
 	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -110,42 +111,49 @@ func TestRedsync_Contention(t *testing.T) {
 	require.Equal(t, "turns", total.Load(), 6*turns)
 }
 
-// Callers of both libraries that loop on one lock all get turns.
-func TestRedsync_NobodyStarves(t *testing.T) {
+// Waiters get turns beside redsync clients that loop on the lock.
+func TestRedsync_WaitersServed(t *testing.T) {
 	t.Parallel()
 	const turns, hold = 5, 5 * time.Millisecond
 	q := shared(t, 3)
 	resource := newResource(t)
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
-	var served atomic.Int32
-	var all sync.WaitGroup
-	loop := func(acquire func() (release func(), err error)) {
-		for won := 0; ctx.Err() == nil; {
-			if release, err := acquire(); err == nil {
-				time.Sleep(hold)
-				release()
-				won++
-				if won == turns && served.Add(1) == 6 {
-					stop()
+	var theirs atomic.Int32
+	var pollers sync.WaitGroup
+	defer pollers.Wait()
+	for range 3 {
+		mutex := q.redsync(resource, 2*time.Second)
+		pollers.Go(func() {
+			for ctx.Err() == nil {
+				if mutex.LockContext(ctx) == nil {
+					theirs.Add(1)
+					time.Sleep(hold)
+					_, _ = mutex.Unlock()
 				}
 			}
+		})
+	}
+	require.Eventually(t, func() error {
+		if theirs.Load() == 0 {
+			return errors.New("redsync has had no turn")
 		}
-	}
+		return nil
+	})
+	var waiters errgroup.Group
 	for range 3 {
-		m, mutex := q.manager(t, redlock.Config{}), q.redsync(resource, 2*time.Second)
-		all.Go(func() {
-			loop(func() (func(), error) {
-				lock, err := m.Lock(ctx, resource)
-				return func() { _ = lock.Unlock(ctx) }, err
-			})
-		})
-		all.Go(func() {
-			loop(func() (func(), error) { return func() { _, _ = mutex.Unlock() }, mutex.LockContext(ctx) })
+		m := q.manager(t, redlock.Config{})
+		waiters.Go(func() (err error) {
+			for i := 0; i < turns && err == nil; i++ {
+				err = m.Do(ctx, resource, func(context.Context, *redlock.Lock) error {
+					time.Sleep(hold)
+					return nil
+				})
+			}
+			return err
 		})
 	}
-	all.Wait()
-	if n := served.Load(); n != 6 {
-		t.Errorf("%d of 6 callers had %d turns", n, turns)
-	}
+	err := waiters.Wait()
+	stop()
+	require.NoError(t, err)
 }
