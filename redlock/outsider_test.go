@@ -55,7 +55,7 @@ func TestFallback_Notifies(t *testing.T) {
 				held := r.mustLock(r.Manager, "a", opts...)
 				next := enqueue(r, 1, opts...)[0]
 				faketime.Advance(2 * time.Second)
-				handOver(r, held, next, time.Duration(2+len(opts))*rtt) // a permit takes a survey
+				handOver(r, held, next, 2*rtt)
 			})
 		})
 	}

@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
@@ -30,10 +31,15 @@ func (p anyPermit) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
 	a := p.a
 	pool := &permitPool{ctx: ctx, a: a, attempt: attempt}
 	search := permits.Search{Pool: pool, Claims: &a.m.permitClaims, Key: a.opts.key, Size: a.opts.permits}
+	invited, isInvited := p.parse(attempt.Invitation)
+	released, isReleased := p.parse(strings.TrimPrefix(attempt.Released, a.opts.key+":"))
 	var ended bool
-	switch invited, err := strconv.Atoi(attempt.Invitation); {
-	case err == nil && invited >= 0 && invited < a.opts.permits:
+	switch {
+	case isInvited:
 		ended = search.Try(invited) || attempt.First && search.All()
+	case isReleased: // clients outside the queue race for it, so it is too early to leave
+		pool.attempt.Leave = nil
+		ended = search.Try(released) || search.All()
 	case attempt.First:
 		ended = search.All()
 	default:
@@ -46,6 +52,11 @@ func (p anyPermit) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
 		return wait.Outcome{Verdict: wait.Interrupted}
 	}
 	return wait.Outcome{Verdict: wait.Taken} // what an attempt says about one permit does not apply to the semaphore
+}
+
+func (p anyPermit) parse(number string) (permit int, valid bool) {
+	permit, err := strconv.Atoi(number)
+	return permit, err == nil && permit >= 0 && permit < p.a.opts.permits
 }
 
 // A permitPool is the [permits.Pool] of one attempt.

@@ -29,12 +29,12 @@ type watches struct {
 	all    map[topic]link.Notify
 }
 
-// Watch calls notify for each release of one of the keys, until Unwatch. It also calls it when the
-// subscription is established, because earlier releases were missed. notify must not block.
-func (n *Node) Watch(hookPrefix string, keys []string, notify func(key string)) {
+// Watch calls notify for each release of one of the keys, until Unwatch. It also calls it, with released
+// false, when the subscription is established, because earlier releases were missed. notify must not block.
+func (n *Node) Watch(hookPrefix string, keys []string, notify func(key string, released bool)) {
 	topics := make(map[topic]link.Notify, len(keys))
 	for _, key := range keys {
-		topics[topic{releasesOf: key, hookPrefix: hookPrefix}] = func(string, bool) { notify(key) }
+		topics[topic{releasesOf: key, hookPrefix: hookPrefix}] = func(_ string, published bool) { notify(key, published) }
 	}
 	n.subscribe(topics)
 }

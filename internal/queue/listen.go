@@ -24,14 +24,17 @@ func (e *Entry) Listen(keys func() []string) {
 		c.listeners[ch] = append(c.listeners[ch], e)
 	}
 	for _, n := range c.nodes {
-		n.Watch(hookPrefix, all, func(key string) { c.announce(channel{hookPrefix, key}) })
+		n.Watch(hookPrefix, all, func(key string, released bool) { c.announce(channel{hookPrefix, key}, released) })
 	}
 }
 
-func (c *Client) announce(ch channel) {
+func (c *Client) announce(ch channel, released bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, e := range c.listeners[ch] {
+		if released && e.status.First {
+			e.status.Released = ch.key
+		}
 		e.notifyLocked()
 	}
 }

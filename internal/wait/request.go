@@ -39,7 +39,8 @@ type Attempt struct {
 	Invitation string // an earlier waiter has passed this to Leave
 	Last       bool   // Request.Attempts allows no more
 
-	ReadTTL bool // a failure is likely, and should report Outcome.Expiry
+	Released string // with First: one of Resource.Keys that has just been released, or empty
+	ReadTTL  bool   // a failure is likely, and should report Outcome.Expiry
 
 	// Leave lets the next waiter go on, and sends one invitation to each of the next waiters. If the attempt
 	// fails after all, the caller returns to its place. It is nil unless the caller is in a queue.

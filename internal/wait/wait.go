@@ -30,8 +30,14 @@ import (
 	"github.com/redlock-go/redlock/internal/queue"
 )
 
-// minFirstAttempt keeps a short Request.Wait from failing on a free lock while the manager connects.
-const minFirstAttempt = time.Second
+const (
+	// minFirstAttempt keeps a short Request.Wait from failing on a free lock while the manager connects.
+	minFirstAttempt = time.Second
+
+	// listenDelay is how long the first waiter puts off listening, for each permit. That takes a subscription
+	// for each, and is needed only for the holders of earlier versions: the others wake it through the queue.
+	listenDelay = 5 * time.Millisecond
+)
 
 // A waiter is one call of [Room.Wait]. Only the caller's goroutine uses it.
 type waiter struct {
@@ -47,6 +53,7 @@ type waiter struct {
 
 	entry     *queue.Entry // nil until it needs one
 	joinAt    time.Time    // see barge
+	listenAt  time.Time    // see listen
 	attempted bool
 	waited    bool
 	outcome   Outcome // of the last attempt
@@ -141,8 +148,7 @@ func (w *waiter) awaitTurn(at position) {
 	}
 	// Without a queue everybody is first, and it is enough that one caller of this process tries.
 	first := status.First && (at.head || !status.NoQueue)
-	woken := status.Woken || at.releasedHere && !w.gate.contended()
-	if woken {
+	if status.Woken || at.releasedHere && !w.gate.contended() {
 		w.schedule.retryWithin(0)
 	}
 	retryAt := never
@@ -156,17 +162,24 @@ func (w *waiter) awaitTurn(at position) {
 	if w.yield() {
 		return
 	}
-	attempt := Attempt{First: first, Invitation: status.Invitation}
+	attempt := Attempt{First: first, Invitation: status.Invitation, Released: status.Released}
 	if !status.NoQueue {
 		attempt.Leave = w.leave
 	}
 	w.try(attempt)
-	if !first || w.outcome.Verdict != Taken {
-		return
+	if first && w.outcome.Verdict == Taken {
+		w.listen(status)
 	}
-	// The release of a permit wakes the first waiter through the queue. Subscribing to the releases of
-	// all permits is worth it only once that has failed to happen for a retry delay.
-	if w.req.exclusive() || status.NoQueue || !woken && status.Invitation == "" {
+}
+
+// listen makes sure that a first waiter whose attempt has failed notices the next release.
+func (w *waiter) listen(status queue.Status) {
+	if w.listenAt.IsZero() {
+		w.listenAt = time.Now().Add(min(time.Duration(w.req.Queue.Permits)*listenDelay, queue.RenewInterval))
+	}
+	if delay := time.Until(w.listenAt); delay > 0 && !status.NoQueue {
+		w.schedule.retryWithin(delay)
+	} else {
 		w.gate.listen(w.entry, w.req.Resource)
 	}
 	if !status.NoQueue { // a long backoff must not hold up the queue
