@@ -61,6 +61,8 @@ type turnstile struct {
 	listened   bool         // this process has been one of those clients since its last release
 }
 
+var turnstiles = sync.Pool{New: func() any { return new(turnstile) }}
+
 // A sighting is the last news about the waiters of other processes.
 type sighting struct {
 	present bool
@@ -132,7 +134,9 @@ func (r *Room) open(id queue.ID) *turnstile {
 func (r *Room) openLocked(id queue.ID) *turnstile {
 	t := r.turnstiles[id]
 	if t == nil {
-		t = &turnstile{room: r, id: id}
+		t = turnstiles.Get().(*turnstile)
+		t.room = r
+		t.id = id
 		t.line.seats = min(max(id.Permits, 1), maxSeats)
 		t.line.maxOutageTime = r.cfg.MaxOutageTime
 		r.turnstiles[id] = t
@@ -160,6 +164,10 @@ func (r *Room) closeLocked(t *turnstile) {
 	switch {
 	case t.queue == nil && !t.contendedLocked():
 		delete(r.turnstiles, t.id)
+		if t.removal == nil { // nothing else refers to it
+			*t = turnstile{line: line{seated: t.line.seated}}
+			turnstiles.Put(t)
+		}
 	case t.removal == nil:
 		t.removal = time.AfterFunc(linger, t.expire)
 	default:
