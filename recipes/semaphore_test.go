@@ -227,6 +227,54 @@ func TestSemaphore_ExpiredPermits(t *testing.T) {
 	})
 }
 
+// The backlog of a burst does not last while the permits suffice.
+func TestSemaphore_Burst(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const permits, job, interval = 100, 10 * roundTrip, roundTrip / 6
+		s := semaphore(t, n.manager(), permits)
+		var callers errgroup.Group
+		for i := range 1000 {
+			callers.Go(func() error { return s.Do(t.Context(), work(job)) })
+			if i > 2*permits {
+				faketime.Sleep(interval)
+			}
+		}
+		start := time.Now()
+		require.NoError(t, callers.Wait())
+		require.Between(t, "time until the last job has ended", time.Since(start), job-interval, 2*job)
+	})
+}
+
+// A waiter does not spin on a permit that seems free but cannot be had.
+func TestSemaphore_SurveyDenied(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		n.hold("s:0")
+		n.each(func(node *fakeredis.Node) { node.Deny("exists") })
+		require.ErrorIs(t, errOf(semaphore(t, n.manager(), 1).Acquire(timeout(t, 2*time.Second))), redlock.ErrTaken)
+		require.Between(t, "requests", len(n.nodes[0].Commands()), 1, 100)
+	})
+}
+
+// A permit that its holder lets expire is acquired again promptly.
+func TestSemaphore_LeftToExpire(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const ttl, turns = 500 * time.Millisecond, 4
+		start := time.Now()
+		var callers errgroup.Group
+		for range 3 {
+			m := n.manager()
+			callers.Go(func() (err error) {
+				for i := 0; i < turns && err == nil; i++ {
+					_, err = m.Lock(t.Context(), "s", redlock.WithPermits(1), redlock.WithTTL(ttl))
+				}
+				return err
+			})
+		}
+		require.NoError(t, callers.Wait())
+		require.Between(t, "elapsed time", time.Since(start), (3*turns-1)*ttl, 3*turns*ttl)
+	})
+}
+
 // During a rollout to more permits, both sizes work, the new permits are used, and nobody spins.
 func TestSemaphore_Resized(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {

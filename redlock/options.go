@@ -116,7 +116,7 @@ func WaitLimit(opts ...LockOption) (d time.Duration, given bool) {
 func WithAttempts(n int) LockOption { return lockOptionFunc(func(o *lockOptions) { o.attempts = n }) }
 
 // WithBackoff makes [Manager.Lock] wait up to pause(attempt) after each failed attempt, counting from 1.
-// The delay ends early when the lock is released or expires. While others are ahead in the queue,
+// The delay ends early when the lock is released or expires, or if it would hold up other waiters. While others are ahead in the queue,
 // the delays only measure the time that [WithAttempts] allows.
 func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
@@ -135,8 +135,8 @@ func WithPermits(n int) LockOption {
 	})
 }
 
-// WithoutBarging makes [Manager.TryLock] return [ErrTaken], without I/O, if the manager knows that
-// others are waiting for the resource. Use it where TryLock is a shortcut before [Manager.Lock],
+// WithoutBarging makes [Manager.TryLock] return [ErrTaken], without I/O, if the manager has seen others
+// wait for the resource in the last second. Use it where TryLock is a shortcut before [Manager.Lock],
 // so that a loop does not overtake them again and again.
 func WithoutBarging() LockOption { return lockOptionFunc(func(o *lockOptions) { o.noBarging = true }) }
 

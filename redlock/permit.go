@@ -32,7 +32,7 @@ func (p anyPermit) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
 	pool := &permitPool{ctx: ctx, a: a, attempt: attempt}
 	search := permits.Search{Pool: pool, Claims: &a.m.permitClaims, Key: a.opts.key, Size: a.opts.permits}
 	invited, isInvited := p.parse(attempt.Invitation)
-	released, isReleased := p.parse(strings.TrimPrefix(attempt.Released, a.opts.key+":"))
+	released, isReleased := p.parse(strings.TrimPrefix(attempt.ReleasedKey, a.opts.key+":"))
 	var ended bool
 	switch {
 	case isInvited:

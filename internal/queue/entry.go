@@ -66,9 +66,9 @@ type Status struct {
 	NoQueue bool
 
 	// These are events, which Sync reports once.
-	Woken      bool   // the entry has become first, or is first and has been notified again
-	Released   string // with Woken: the last key whose release it has been notified of; may be empty
-	Invitation string // what an earlier waiter has found free for this one; may be empty
+	Woken       bool   // the entry has become first, or is first and has been notified again
+	ReleasedKey string // with Woken: the last key whose release it has been notified of; may be empty
+	Invitation  string // what an earlier waiter has found free for this one; may be empty
 }
 
 // Sync sends the requests that are due, and returns the entry's status. The first call joins the
@@ -82,7 +82,7 @@ func (e *Entry) Sync() (s Status, next time.Time) {
 	due, ticket := e.takeOutdatedLocked(), e.ticket
 	s, next = e.status, e.renewAt
 	e.status.Woken = false
-	e.status.Released = ""
+	e.status.ReleasedKey = ""
 	e.status.Invitation = ""
 	c.mu.Unlock()
 	if len(due) > 0 {

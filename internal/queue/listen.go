@@ -33,7 +33,7 @@ func (c *Client) announce(ch channel, released bool) {
 	defer c.mu.Unlock()
 	for _, e := range c.listeners[ch] {
 		if released && e.status.First {
-			e.status.Released = ch.key
+			e.status.ReleasedKey = ch.key
 		}
 		e.notifyLocked()
 	}

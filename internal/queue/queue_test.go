@@ -35,7 +35,7 @@ func join(t *testing.T, servers *fakenode.Servers, id ID) *waiter {
 			status, next := w.Sync()
 			w.mu.Lock()
 			status.Woken = status.Woken || w.status.Woken
-			status.Released += w.status.Released
+			status.ReleasedKey += w.status.ReleasedKey
 			status.Invitation += w.status.Invitation
 			w.status = status
 			w.mu.Unlock()
@@ -58,7 +58,7 @@ func (w *waiter) news() Status {
 	defer w.mu.Unlock()
 	status := w.status
 	w.status.Woken = false
-	w.status.Released = ""
+	w.status.ReleasedKey = ""
 	w.status.Invitation = ""
 	return status
 }
@@ -205,7 +205,7 @@ func TestEntry_Listen(t *testing.T) {
 		require.Equal(t, "status", w.news(), isWoken)
 		require.Equal(t, "status", w.news(), isFirst)
 		servers.Nodes[1].Do("PUBLISH", released, "")
-		require.Equal(t, "status", w.news(), Status{First: true, Woken: true, Released: "a"})
+		require.Equal(t, "status", w.news(), Status{First: true, Woken: true, ReleasedKey: "a"})
 		w.freeze()
 		w.Leave().Send()
 		synctest.Wait()

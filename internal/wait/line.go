@@ -25,7 +25,7 @@ type line struct {
 	waiting list.List // of *caller, without a seat
 	late    list.List // likewise, and passed over because they are about to give up
 
-	attemptTime time.Duration // of the last attempt that a majority decided
+	attemptTime time.Duration // what an attempt takes if a majority decides it
 	outage      outage
 	lastErr     error // of the last attempt
 	answered    bool  // a majority has replied since the line was empty
@@ -235,7 +235,8 @@ func (l *line) record(outcome Outcome, start time.Time) {
 			l.outage = outage{}
 			l.signalAllLocked()
 		}
-		l.attemptTime = time.Since(start)
+		took := time.Since(start)
+		l.attemptTime = min(took, cmp.Or(2*l.attemptTime, took)) // one slow attempt must not make everybody late
 		l.lastErr = outcome.Err
 		l.answered = true
 	case NoQuorum:

@@ -39,11 +39,11 @@ type Attempt struct {
 	Invitation string // an earlier waiter has passed this to Leave
 	Last       bool   // Request.Attempts allows no more
 
-	Released string // with First: one of Resource.Keys that has just been released, or empty
-	ReadTTL  bool   // a failure is likely, and should report Outcome.Expiry
+	ReleasedKey string // with First: one of Resource.Keys that has just been released, or empty
+	ReadTTL     bool   // a failure is likely, and should report Outcome.Expiry
 
 	// Leave lets the next waiter go on, and sends one invitation to each of the next waiters. If the attempt
-	// fails after all, the caller returns to its place. It is nil unless the caller is in a queue.
+	// fails after all, the caller returns to its place. It may be nil, and the caller then leaves after a success.
 	Leave func(invitations ...string)
 
 	Turn *Turn // for the lock to keep until it ends; may be nil
@@ -58,6 +58,8 @@ type Outcome struct {
 	Expiry      time.Duration // how long the holder's key lasts; 0 if that is not known
 	Unannounced bool          // the holder may release it without a notification
 }
+
+func (o Outcome) result() Result { return Result{Acquired: o.Verdict == Acquired, Err: o.Err} }
 
 // A Verdict classifies an [Outcome].
 type Verdict uint8

@@ -9,10 +9,6 @@ import (
 )
 
 const (
-	// maxSeats limits the entries of one process in the queue of a resource that admits several holders.
-	// Each costs a request a second.
-	maxSeats = 32
-
 	// lingerTime is how long a contended turnstile outlives its callers. A caller that returns meanwhile
 	// finds its subscription in place, and knows that it must go to the back of the queue.
 	lingerTime = time.Second
@@ -137,7 +133,7 @@ func (r *Room) openLocked(id queue.ID) *turnstile {
 		t = turnstiles.Get().(*turnstile)
 		t.room = r
 		t.id = id
-		t.line.seats = min(max(id.Permits, 1), maxSeats)
+		t.line.seats = max(id.Permits, 1)
 		t.line.maxOutageTime = r.cfg.MaxOutageTime
 		r.turnstiles[id] = t
 	}

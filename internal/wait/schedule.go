@@ -37,8 +37,8 @@ func (s *schedule) spent() bool { return s.limited() && s.delays == s.req.Attemp
 // over reports whether the last attempt is due.
 func (s *schedule) over() bool { return s.spent() && !time.Now().Before(s.end) }
 
-// nextCount counts the attempts that have been left out by now, and returns when the next one is due.
-func (s *schedule) nextCount() time.Time {
+// advance counts the attempts that have been left out by now, and returns when the next one is due.
+func (s *schedule) advance() time.Time {
 	if !s.limited() {
 		return never
 	}

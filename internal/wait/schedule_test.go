@@ -18,11 +18,11 @@ func TestSchedule_End(t *testing.T) {
 		}}, start)
 		s.fail(Outcome{Verdict: Taken})
 		faketime.Sleep(time.Second)
-		require.Equal(t, "time of the third attempt", s.nextCount().Sub(start), 3*time.Second)
+		require.Equal(t, "time of the third attempt", s.advance().Sub(start), 3*time.Second)
 		for range 5 {
 			s.fail(Outcome{Verdict: Taken})
 		}
-		require.Equal(t, "time of the last attempt", s.nextCount().Sub(start), 6*time.Second)
+		require.Equal(t, "time of the last attempt", s.advance().Sub(start), 6*time.Second)
 		require.Equal(t, "over", s.over(), false)
 		faketime.Sleep(5 * time.Second)
 		require.Equal(t, "over", s.over(), true)

@@ -14,8 +14,8 @@ const shortHold = 25 * time.Millisecond
 
 // acquired takes the entry of a new holder out of the queue.
 //
-// The next waiter can do nothing before an exclusive holder releases. So a short hold leaves behind its
-// release, in the same write, and a longer one leaves without waking anybody.
+// The next waiter can do nothing before an exclusive holder releases. So after a short hold one request
+// follows the release, to leave and to wake it. A longer hold leaves earlier, without waking anybody.
 func (t *turnstile) acquired(e *queue.Entry, exclusive bool) {
 	switch {
 	case !e.Joined():

@@ -1,11 +1,13 @@
-// Package wait decides when a caller tries to acquire a lock. It rests on one rule: only the first waiter tries.
+// Package wait decides when a caller tries to acquire a lock. It rests on one rule: of those that wait,
+// only the first tries.
 //
-// Three parts work together, and none of them knows the others:
+// A manager has one [Room], and that has a turnstile for each resource in demand. Three parts work together:
 //
 //   - The line (line.go) has the callers of this process, in order. It gives the first of them a seat, or
-//     the first few if the resource admits several holders.
-//   - The queue (package queue) has the seated callers of all processes, in order, on the nodes.
-//   - The [Resource] makes one attempt.
+//     the first few if the resource admits several holders. It does no I/O.
+//   - The queue (package queue) has an entry for each seated caller of all processes, in order, on the
+//     nodes. It knows nothing about locks.
+//   - The [Resource] makes one attempt. It does not know who waits.
 //
 // This file has the loop that connects them:
 //
@@ -16,8 +18,14 @@
 //	    if first or invited: try; on success return; otherwise listen for releases
 //	    sleep until woken, invited, or it is time to retry or to renew the entry
 //
-// A waiter that has acquired leaves the queue, which wakes the next (turn.go). If it has seen
-// more free permits than it needs, it invites one waiter to each.
+// The turn passes on in one of three ways (turn.go):
+//
+//   - The holder of a lock that came through the queue wakes the first waiter when it releases.
+//   - A holder that never waited wakes nobody. That is why the first waiter listens for releases.
+//   - A waiter that has found a free permit leaves the queue at once. That wakes the next, and invites one
+//     waiter to each further free permit. The release of any permit wakes the first waiter.
+//
+// Two kinds of attempt ignore the order: the last that Request.Attempts allows, and those during an outage.
 //
 // All of this is advisory. Only the resource grants a lock, so a mistake here costs order or time,
 // and never safety.
@@ -42,20 +50,21 @@ const (
 
 // A waiter is one call of [Room.Wait]. Only the caller's goroutine uses it.
 type waiter struct {
-	req      Request
-	room     *Room
-	gate     *turnstile
-	caller   caller
-	schedule schedule
+	req       Request
+	room      *Room
+	turnstile *turnstile
+	caller    caller
+	schedule  schedule
 
-	limit context.Context // ends with the caller's context or Request.Wait
-	first context.Context // likewise, but not within minFirstAttempt; for the first attempt
-	ctx   context.Context // for the loop: first until the resource is known to be busy, and then limit
+	limit   context.Context // ends with the caller's context or Request.Wait
+	patient context.Context // likewise, but not within minFirstAttempt; for the first attempt
+	ctx     context.Context // for the loop: patient until the resource is known to be busy, and then limit
 
 	entry     *queue.Entry // nil until it needs one
 	joinAt    time.Time    // see barge
 	listenAt  time.Time    // see listen
 	attempted bool
+	hasLeft   bool // the queue, at least once
 	waited    bool
 	outcome   Outcome // of the last attempt
 }
@@ -66,15 +75,15 @@ var waiters = sync.Pool{New: func() any { return new(waiter) }}
 // Wait makes attempts, when it is the caller's turn, until one succeeds or the wait ends.
 func (r *Room) Wait(ctx context.Context, req Request) Result {
 	w := waiters.Get().(*waiter)
-	*w = waiter{req: req, room: r, limit: ctx, first: ctx}
+	*w = waiter{req: req, room: r, limit: ctx, patient: ctx}
 	if req.Wait > 0 {
 		var cancel context.CancelFunc
 		w.limit, cancel = context.WithTimeout(ctx, req.Wait)
 		defer cancel()
-		w.first, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
+		w.patient, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
 		defer cancel()
 	}
-	w.ctx = w.first
+	w.ctx = w.patient
 	w.enter()
 	defer w.exit()
 	result := w.run()
@@ -84,7 +93,7 @@ func (r *Room) Wait(ctx context.Context, req Request) Result {
 
 func (w *waiter) run() Result {
 	for w.ctx.Err() == nil && w.room.ctx.Err() == nil {
-		at := w.gate.line.position(&w.caller)
+		at := w.turnstile.line.position(&w.caller)
 		if at.inherited != nil {
 			w.entry = at.inherited
 			w.schedule.retryWithin(0)
@@ -95,7 +104,7 @@ func (w *waiter) run() Result {
 		case w.schedule.over(): // the last attempt is made even if it is not the caller's turn
 			w.try(Attempt{Last: true})
 			if w.outcome.Verdict != Interrupted {
-				return Result{Acquired: w.outcome.Verdict == Acquired, Err: w.outcome.Err}
+				return w.outcome.result()
 			}
 		case w.mayBarge(at):
 			w.barge()
@@ -108,10 +117,10 @@ func (w *waiter) run() Result {
 			w.awaitTurn(at)
 		}
 		if w.outcome.Verdict == Acquired || w.outcome.Verdict == Failed {
-			return Result{Acquired: w.outcome.Verdict == Acquired, Err: w.outcome.Err}
+			return w.outcome.result()
 		}
 	}
-	answered, err := w.gate.line.lastAnswer()
+	answered, err := w.turnstile.line.lastAnswer()
 	return Result{Stopped: true, Err: err, Answered: answered}
 }
 
@@ -119,7 +128,7 @@ func (w *waiter) run() Result {
 // The callers for a lock take turns even at that, because only one of them can succeed.
 func (w *waiter) mayBarge(at position) bool {
 	isNew := !w.attempted && w.entry == nil
-	return isNew && (at.seated || !w.req.exclusive()) && !w.gate.contended()
+	return isNew && (at.seated || !w.req.exclusive()) && !w.turnstile.contended()
 }
 
 // barge makes the first attempt. Behind a holder in this process, it first waits briefly for the release,
@@ -142,18 +151,19 @@ func (w *waiter) barge() {
 // awaitTurn is one step of a waiter in the queue: it tries if it is first or invited, and otherwise sleeps.
 func (w *waiter) awaitTurn(at position) {
 	if w.entry == nil {
-		w.entry = w.gate.newEntry(w.attempted && !w.req.Resource.HeldHere())
+		heldElsewhere := w.attempted && !w.req.Resource.HeldHere()
+		w.entry = w.turnstile.newEntry(heldElsewhere)
 	}
 	status, renewAt := w.entry.Sync()
 	if status.Behind {
-		w.gate.line.noteAnswer()
+		w.turnstile.line.noteAnswer()
 	}
 	if status.Behind || status.NoQueue && !at.head {
 		w.ctx = w.limit
 	}
-	// Without a queue everybody is first, and it is enough that one caller of this process tries.
+	// Without a queue everybody is first, and it is enough that the head of this process's line tries.
 	first := status.First && (at.head || !status.NoQueue)
-	if status.Woken || at.releasedHere && !w.gate.contended() {
+	if status.Woken || at.releasedHere && !w.turnstile.contended() {
 		w.schedule.retryWithin(0)
 	}
 	retryAt := never
@@ -167,8 +177,8 @@ func (w *waiter) awaitTurn(at position) {
 	if w.yield() {
 		return
 	}
-	attempt := Attempt{First: first, Invitation: status.Invitation, Released: status.Released}
-	if !status.NoQueue {
+	attempt := Attempt{First: first, Invitation: status.Invitation, ReleasedKey: status.ReleasedKey}
+	if !status.NoQueue && !w.hasLeft { // returning as the first counts as a wake-up, so it could spin
 		attempt.Leave = w.leave
 	}
 	w.try(attempt)
@@ -185,7 +195,10 @@ func (w *waiter) listen(status queue.Status) {
 	if delay := time.Until(w.listenAt); delay > 0 && !status.NoQueue {
 		w.schedule.retryWithin(delay)
 	} else {
-		w.gate.listen(w.entry, w.req.Resource)
+		w.turnstile.listen(w.entry, w.req.Resource)
+	}
+	if status.Woken && !w.req.exclusive() { // a holder whose permit expires wakes it a moment before the key does
+		w.schedule.retryWithin(w.schedule.baseDelay() / 8)
 	}
 	if !status.NoQueue { // a long backoff must not hold up the queue
 		w.schedule.retryWithin(queue.RenewInterval)
@@ -210,12 +223,15 @@ func (w *waiter) awaitNodes(at position) {
 	w.try(Attempt{First: true})
 }
 
-func (w *waiter) leave(invitations ...string) { w.gate.send(w.entry.Leave(invitations...)) }
+func (w *waiter) leave(invitations ...string) {
+	w.hasLeft = true
+	w.turnstile.send(w.entry.Leave(invitations...))
+}
 
 // yield lets the next caller go first if this one has no time left for an attempt, and reports whether it
 // has. Under overload, the turn would otherwise always go to the caller that is about to give up.
 func (w *waiter) yield() bool {
-	if !w.gate.line.yield(&w.caller, w.entry) {
+	if !w.turnstile.line.yield(&w.caller, w.entry) {
 		return false
 	}
 	w.entry = nil
@@ -228,13 +244,13 @@ func (w *waiter) try(a Attempt) {
 	a.Turn = w.room.newTurn(w.req.Queue, w.entry)
 	ctx := w.limit
 	if !w.attempted {
-		ctx = w.first
+		ctx = w.patient
 	}
 	start := time.Now()
 	w.outcome = w.req.Resource.Try(ctx, a)
 	w.attempted = true
 	w.ctx = w.limit
-	w.gate.line.record(w.outcome, start)
+	w.turnstile.line.record(w.outcome, start)
 	if (w.outcome.Verdict == Taken || w.outcome.Verdict == NoQuorum) && !w.schedule.over() {
 		w.waited = true
 		w.schedule.fail(w.outcome)
@@ -249,7 +265,7 @@ func (w *waiter) sleep(until time.Time) {
 		changed = w.entry.Changed()
 	}
 	var due <-chan time.Time
-	if until = earlier(until, w.schedule.nextCount()); until != never {
+	if until = earlier(until, w.schedule.advance()); until != never {
 		d := time.Until(until)
 		if d <= 0 {
 			return
@@ -261,7 +277,7 @@ func (w *waiter) sleep(until time.Time) {
 	select {
 	case <-due:
 	case <-changed:
-	case <-w.gate.line.signals(&w.caller):
+	case <-w.turnstile.line.signals(&w.caller):
 	case <-w.ctx.Done():
 	case <-w.room.ctx.Done():
 	}
@@ -272,21 +288,21 @@ func (w *waiter) enter() {
 	w.schedule = newSchedule(&w.room.cfg, &w.req, start)
 	w.caller.start = start
 	w.caller.deadline, _ = w.limit.Deadline()
-	w.gate = w.room.open(w.req.Queue)
-	w.gate.line.enter(&w.caller)
+	w.turnstile = w.room.open(w.req.Queue)
+	w.turnstile.line.enter(&w.caller)
 }
 
 // exit leaves the queue and the line. A caller that gives up passes its entry to the next, because a
 // line of impatient callers would otherwise start over at the back again and again.
 func (w *waiter) exit() {
 	if w.outcome.Verdict == Acquired && w.entry != nil {
-		w.gate.acquired(w.entry, w.req.exclusive())
+		w.turnstile.acquired(w.entry, w.req.exclusive())
 		w.entry = nil
 	}
-	if unwanted := w.gate.line.exit(&w.caller, w.entry); unwanted != nil && unwanted.Joined() {
-		w.gate.send(unwanted.Leave())
+	if unwanted := w.turnstile.line.exit(&w.caller, w.entry); unwanted != nil && unwanted.Joined() {
+		w.turnstile.send(unwanted.Leave())
 	}
-	w.room.close(w.gate)
+	w.room.close(w.turnstile)
 	*w = waiter{}
 	waiters.Put(w)
 }
