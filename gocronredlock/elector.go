@@ -58,6 +58,9 @@ func NewElector(m *redlock.Manager, name string, opts ...redlock.LockOption) (*E
 	if name == "" {
 		return nil, &redlock.ConfigError{Field: "name", Msg: "must not be empty"}
 	}
+	if err := checkExclusive(opts); err != nil {
+		return nil, err
+	}
 	name = "leader:" + name
 	return &Elector{
 		m: m, name: name, instance: rand.Text(),

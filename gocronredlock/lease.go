@@ -25,6 +25,14 @@ type lease struct {
 	attempts singleflight.Group           // jobs that are due together share one attempt
 }
 
+// checkExclusive rejects WithShared, with which every instance would own every job.
+func checkExclusive(opts []redlock.LockOption) error {
+	if slices.Contains(opts, redlock.WithShared()) {
+		return &redlock.ConfigError{Field: "WithShared", Msg: "not allowed, because every instance would run the jobs"}
+	}
+	return nil
+}
+
 func newLease(m *redlock.Manager, name string, opts []redlock.LockOption) *lease {
 	return &lease{m: m, resource: "gocron:owner:" + name, opts: append(slices.Clone(opts), redlock.WithAutoRenew())}
 }

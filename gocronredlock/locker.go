@@ -40,6 +40,9 @@ func NewLocker(m *redlock.Manager, opts ...redlock.LockOption) (*Locker, error) 
 	if m == nil {
 		return nil, &redlock.ConfigError{Field: "manager", Msg: "must not be nil"}
 	}
+	if err := checkExclusive(opts); err != nil {
+		return nil, err
+	}
 	return &Locker{m: m, opts: slices.Clone(opts), instance: rand.Text(), jobs: map[string]*job{}}, nil
 }
 

@@ -64,6 +64,9 @@ func (e *Election) Run(ctx context.Context, lead func(context.Context, *redlock.
 	if lead == nil {
 		return invalid("lead", "expected a function, got nil")
 	}
+	if err := checkExclusive(e.opts, "leader"); err != nil {
+		return err
+	}
 	var suspectSince time.Time
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		lock, err := e.m.Lock(ctx, e.name, e.opts...)

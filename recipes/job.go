@@ -142,6 +142,9 @@ func (j Job) run(
 	if _, err := markTTL(); err != nil {
 		return false, err
 	}
+	if err := checkExclusive(opts, "scheduled run"); err != nil {
+		return false, err
+	}
 	t := &trigger{
 		lock:    newRunLock(j.Manager, j.Name, j.Period, opts),
 		marker:  marker{m: cmp.Or(j.MarkManager, j.Manager), resource: j.Name + ":run:" + identity},

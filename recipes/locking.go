@@ -77,4 +77,12 @@ func invalid(field, format string, args ...any) error {
 	return &redlock.ConfigError{Field: field, Msg: fmt.Sprintf(format, args...)}
 }
 
+// checkExclusive rejects WithShared for a recipe that promises a single holder.
+func checkExclusive(opts []redlock.LockOption, holder string) error {
+	if slices.Contains(opts, redlock.WithShared()) {
+		return invalid("WithShared", "not allowed for a %s, because there would be several at once", holder)
+	}
+	return nil
+}
+
 var errNilFunc = invalid("fn", "expected a function, got nil")

@@ -68,6 +68,9 @@ func (o Once) Run(
 	case fn == nil:
 		return false, errNilFunc
 	}
+	if err := checkExclusive(opts, "scheduled run"); err != nil {
+		return false, err
+	}
 	start := time.Now()
 	wait, _ := redlock.WaitLimit(opts...)
 	mark, err := o.mark(ctx, start.Add(min(wait, o.Period/3)))

@@ -9,6 +9,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -89,5 +90,23 @@ func TestRecipes_NoStarvation(t *testing.T) {
 			require.Equal(t, "waiter served", served, true)
 		}
 		require.Equal(t, "the looping caller ran", loops.Load() > 0, true)
+	})
+}
+
+// A leader, a scheduled run and a permit cannot be shared. A group can.
+func TestRecipes_Shared(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		ctx, m, shared := t.Context(), n.manager(), redlock.WithShared()
+		for _, err := range []error{
+			recipes.NewElection(m, "leader", shared).Run(ctx, fail),
+			errOf(recipes.Job{Manager: m, Name: "job"}.RunKey(ctx, "key", fail, shared)),
+			inPeriod(ctx, m, fail, shared),
+			withPermit(ctx, m, fail, shared),
+		} {
+			requirelock.ConfigError(t, err, "WithShared")
+		}
+		n.wantKeys("")
+		require.NoError(t, errOf(recipes.LockAll(ctx, m, abc, shared)))
+		require.ErrorIs(t, inGroup(ctx, n.manager(), fail, shared), errJob)
 	})
 }

@@ -27,6 +27,7 @@ type acquisition struct {
 	key        string // of the resource, or of one of its permits
 	readHolder bool   // it also reads the holder's TTL
 	patient    bool   // it waits for a slow node that would decide it
+	hasTurn    bool   // it is that of a reader which has waited, and so goes ahead of waiting writers
 	turn       *wait.Turn
 
 	lock    *Lock  // the result of the wait
@@ -190,6 +191,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 			autoRenew:  o.autoRenew,
 		},
 	}
+	l.entry.Shared = o.shared
 	if o.reusableToken {
 		l.chosen = &chosenToken{m: m, lock: l}
 	}
@@ -205,6 +207,10 @@ func (a *acquisition) usesScript() bool {
 
 func (a *acquisition) acquireOp(l *Lock) node.Op {
 	switch {
+	case a.opts.shared && a.hasTurn:
+		return node.AcquireOrRead(l.entry, a.opts.ttl)
+	case a.opts.shared:
+		return node.Arrive(node.AcquireOrRead(l.entry, a.opts.ttl))
 	case a.opts.fence:
 		return node.AcquireFenced(l.entry, a.opts.ttl)
 	case a.usesScript():
@@ -321,8 +327,8 @@ func (m *Manager) hold(l *Lock) error {
 	if err != nil {
 		return err
 	}
-	if replaced != nil { // it cannot have a majority any more
-		m.lose(replaced, ErrLost)
+	for _, other := range replaced { // they cannot have a majority any more
+		m.lose(other, ErrLost)
 	}
 	m.scheduleIn(l, jitter(max(m.nextRenewal(l), 0))) // spreads the renewals of locks acquired together
 	return nil

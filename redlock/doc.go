@@ -32,7 +32,8 @@
 // [Manager.Close] on shutdown. [Manager.Do] acquires a lock, renews it while a
 // function runs, and releases it. To manage a lock yourself, use
 // [Manager.TryLock], which fails if the lock is held, or [Manager.Lock], which
-// waits for it. Waiters are served in order, across processes.
+// waits for it. Waiters are served in order, across processes. With [WithShared],
+// any number of readers hold a lock together.
 //
 // A Manager sends each request to all nodes concurrently and returns as soon as
 // the replies decide the outcome. A lock is acquired when a quorum, more than

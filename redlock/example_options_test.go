@@ -122,6 +122,20 @@ func ExampleWithPermits() {
 	// redlock: lock "export": taken: no free permit among 2
 }
 
+func ExampleWithShared() {
+	// Setup: three in-memory nodes.
+	m := inMemory(3)
+
+	err := m.Do(ctx, "catalog", func(ctx context.Context, _ *redlock.Lock) error {
+		fmt.Println("reading") // other readers may be here too, but no writer
+		return nil
+	}, redlock.WithShared())
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output: reading
+}
+
 func ExampleWithoutBarging() {
 	// Setup: three in-memory nodes.
 	m := inMemory(3)

@@ -16,7 +16,7 @@ import (
 )
 
 // ForceUnlock releases resource, whoever holds it. It reads the tokens on all nodes and releases
-// exactly those, so it does not affect the next holder. A holder in this manager ends with
+// exactly those, so it does not affect the next holder, except that it ends all readers. A holder in this manager ends with
 // [ErrLost] at once. A holder elsewhere keeps working until its next extension or renewal.
 //
 // ForceUnlock returns nil if a majority of the nodes confirms that the resource is free, and
@@ -58,6 +58,9 @@ func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, fail
 		if l := m.held.valid(key); l != nil && l.Token() == found.Token {
 			m.lose(l, ErrLost)
 		}
+		if isReadersMarker(found) {
+			m.dropReaders(ctx, key, timeout)
+		}
 		if r.wait(ctx, timeout, tally.complete).yes > 0 {
 			deleted = true
 		}
@@ -65,6 +68,14 @@ func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, fail
 		failures.addAll(r.votes())
 	}
 	return deleted
+}
+
+// dropReaders follows the deletion of the readers' marker, which has ended them all. It removes what is left.
+func (m *Manager) dropReaders(ctx context.Context, key string, timeout timeouts) {
+	for _, l := range m.held.readersOf(key) {
+		m.lose(l, ErrLost)
+	}
+	m.quorum.send(node.DropReaders(key)).wait(ctx, timeout, tally.complete)
 }
 
 const (

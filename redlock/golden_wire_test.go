@@ -23,15 +23,17 @@ import (
 
 const wireGolden = "testdata/wire.golden"
 
-// The settings under which the wire is written down.
-var wireConfig = redlock.Config{KeyPrefix: "lock:", Owner: "billing-1", TTL: 30 * time.Second}
+// The settings under which the wire is written down. Random retries would make it vary.
+var wireConfig = redlock.Config{
+	KeyPrefix: "lock:", Owner: "billing-1", TTL: 30 * time.Second, RetryDelayMin: time.Hour, RetryDelayMax: time.Hour,
+}
 
 // scriptTexts are the scripts in the order in which a node is given them.
 var scriptTexts = []struct{ name, text string }{
 	{"acquire", scripts.Acquire}, {"admit", scripts.Admit}, {"batch", scripts.Batch}, {"confirm", scripts.Confirm},
 	{"extend", scripts.Extend}, {"look", scripts.Look}, {"release", scripts.Release}, {"repair", scripts.Repair},
 	{"ping", scripts.Ping}, {"set", scripts.Set}, {"queue", scripts.Queue}, {"survey", scripts.Survey},
-	{"waiters", scripts.Waiters}, {"retire", scripts.Retire},
+	{"waiters", scripts.Waiters}, {"retire", scripts.Retire}, {"reader", scripts.Reader},
 }
 
 // The commands and scripts that a node receives are those in testdata/wire.golden.
@@ -41,6 +43,7 @@ func TestGolden_Wire(t *testing.T) {
 	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofOneNode(r) })
 	bubble(t, 3, wireConfig, func(_ *testing.T, r *rig) { tr.ofThreeNodes(r) })
 	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofSettings(r) })
+	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofReader(r) })
 	tr.ofSentinel(t)
 	for _, script := range scriptTexts {
 		tr.title("the script " + script.name + ", without its comments")
@@ -325,4 +328,14 @@ func (tr *transcript) ofSentinel(t *testing.T) {
 			tr.text.WriteString(line + "\n")
 		}
 	}
+}
+
+func (tr *transcript) ofReader(r *rig) {
+	r.mustUnlock(r.mustLock(r.Manager, "report", asReader)) // loads the script
+	tr.follow(r)
+	tr.section("a reader acquires, extends and releases", func() {
+		reader := r.mustLock(r.Manager, "report", asReader)
+		r.mustExtend(reader, time.Minute)
+		r.mustUnlock(reader)
+	})
 }

@@ -17,7 +17,10 @@ func (m *Manager) Inspect(ctx context.Context, resource string) (state State, er
 		keys := m.read(ctx, key)
 		state = m.newState(resource, keys)
 		if keys.tally().majorityReplied() {
-			state.Waiters, state.Waiting = m.listWaiters(ctx, key)
+			state.Waiters, state.Waiting = m.listOwners(ctx, node.Waiters(key))
+		}
+		if state.Shared {
+			state.Readers, state.Reading = m.listOwners(ctx, node.Readers(key))
 		}
 		return keys
 	})
@@ -29,10 +32,10 @@ func (m *Manager) read(ctx context.Context, key string) votes {
 	return m.quorum.runOnAll(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
 }
 
-// listWaiters returns the owners of the first waiters for the lock on key or its permits, in order, and
-// the number of all. It returns none if no majority of the nodes replies.
-func (m *Manager) listWaiters(ctx context.Context, key string) (owners []string, total int) {
-	r := m.quorum.send(node.Waiters(key))
+// listOwners returns the owners of the first waiters or readers that op lists, and the number of all.
+// It returns none if no majority of the nodes replies.
+func (m *Manager) listOwners(ctx context.Context, op node.Op) (owners []string, total int) {
+	r := m.quorum.send(op)
 	if !r.wait(ctx, m.adviceTimeouts(), tally.decided).won() {
 		return nil, 0
 	}
@@ -51,10 +54,14 @@ func (m *Manager) newState(resource string, keys votes) State {
 		if !key.Exists || n.Err != nil {
 			continue
 		}
-		n.Token = key.Token
-		n.Owner, _ = node.Owner(key.Token)
+		n.Shared = isReadersMarker(key)
+		if !n.Shared {
+			n.Token = key.Token
+			n.Owner, _ = node.Owner(key.Token)
+		}
 		n.Remaining = key.TTL
 		if holders := holdersOf(keys, key.Token); holders.tally().won() {
+			state.Shared = n.Shared
 			state.Token = n.Token
 			state.Owner = n.Owner
 			state.Remaining = majorityTTL(holders)

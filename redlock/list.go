@@ -41,8 +41,12 @@ type ListedLock struct {
 	Owner     string        // the holder's Config.Owner; empty unless the value is evidently a lock
 	Fence     uint64        // the fencing token, or 0; also 0 unless this library generated the token
 
-	Waiting int      // as in [State]
-	Waiters []string // as in [State]
+	// These are as in [State].
+	Waiting int
+	Waiters []string
+	Shared  bool     `json:",omitempty"`
+	Reading int      `json:",omitempty"`
+	Readers []string `json:",omitempty"`
 }
 
 // Format implements [fmt.Formatter]. It quotes unprintable strings.
@@ -51,10 +55,8 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 	if !escapesStrings(f, verb) {
 		l.Resource = quoteUnprintable(l.Resource)
 		l.Owner = quoteUnprintable(l.Owner)
-		l.Waiters = slices.Clone(l.Waiters)
-		for i, owner := range l.Waiters {
-			l.Waiters[i] = quoteUnprintable(owner)
-		}
+		l.Waiters = quoteAllUnprintable(l.Waiters)
+		l.Readers = quoteAllUnprintable(l.Readers)
 	}
 	formatAs(f, verb, plainListedLock(l))
 }
@@ -188,7 +190,10 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []List
 		reads.Go(func() error {
 			locks[i] = l.describe(resource, l.read(ctx, key))
 			if queued[key] {
-				locks[i].Waiters, locks[i].Waiting = l.m.listWaiters(ctx, key)
+				locks[i].Waiters, locks[i].Waiting = l.m.listOwners(ctx, node.Waiters(key))
+			}
+			if locks[i].Shared {
+				locks[i].Readers, locks[i].Reading = l.m.listOwners(ctx, node.Readers(key))
 			}
 			return nil
 		})
@@ -238,6 +243,7 @@ func (l *lister) describe(resource string, keys votes) ListedLock {
 	} else {
 		lock.Remaining = longestLived(holders).TTL
 	}
+	lock.Shared = token == node.ReadersMarker
 	owner, generated := node.Owner(token)
 	if !generated || len(owner) > maxOwner || strings.ContainsFunc(owner, unicode.IsControl) {
 		return lock

@@ -22,15 +22,15 @@ func (c *lockContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// endsWithLock reports whether ctx is certain to be canceled when this manager's valid lock on key ends.
-func (m *Manager) endsWithLock(ctx context.Context, key string) bool {
+// enclosingLock returns this manager's valid lock on key whose end is certain to cancel ctx, or nil.
+func (m *Manager) enclosingLock(ctx context.Context, key string) *Lock {
 	for {
 		c, ok := ctx.Value(lockContextKey{}).(*lockContext)
 		if !ok || !canceledWith(ctx, c) {
-			return false
+			return nil
 		}
-		if c.lock.m == m && c.lock.entry.Key == key {
-			return c.lock.Valid()
+		if c.lock.m == m && c.lock.entry.Key == key && c.lock.Valid() {
+			return c.lock
 		}
 		ctx = c.parent
 	}

@@ -8,40 +8,71 @@ import (
 
 // A lockTable lists a manager's locks by key, from their acquisition until their release has been sent.
 type lockTable struct {
-	mu    sync.Mutex
-	locks map[string]*Lock // guarded by mu; nil once the table is closed
+	mu      sync.Mutex                    // guards the fields below
+	locks   map[string]*Lock              // the exclusive ones; nil once the table is closed
+	readers map[string]map[*Lock]struct{} // never together with an exclusive lock on the key
 }
 
-func newLockTable() *lockTable { return &lockTable{locks: make(map[string]*Lock)} }
+func newLockTable() *lockTable {
+	return &lockTable{locks: make(map[string]*Lock), readers: make(map[string]map[*Lock]struct{})}
+}
 
-// add lists l and returns the lock that it replaces, if any.
-func (t *lockTable) add(l *Lock) (replaced *Lock, err error) {
+// add lists l, and returns the locks that it replaces because they conflict with it.
+func (t *lockTable) add(l *Lock) (replaced []*Lock, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.locks == nil {
 		return nil, ErrClosed
 	}
-	replaced = t.locks[l.entry.Key]
-	t.locks[l.entry.Key] = l
+	key := l.entry.Key
+	if writer := t.locks[key]; writer != nil {
+		replaced = append(replaced, writer)
+	}
+	if !l.entry.Shared {
+		if readers := t.readers[key]; readers != nil {
+			replaced = slices.Collect(maps.Keys(readers))
+			delete(t.readers, key)
+		}
+		t.locks[key] = l
+		return replaced, nil
+	}
+	delete(t.locks, key)
+	if t.readers[key] == nil {
+		t.readers[key] = make(map[*Lock]struct{})
+	}
+	t.readers[key][l] = struct{}{}
 	return replaced, nil
 }
 
 func (t *lockTable) remove(l *Lock) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.locks[l.entry.Key] == l {
-		delete(t.locks, l.entry.Key)
+	switch key := l.entry.Key; {
+	case l.entry.Shared:
+		delete(t.readers[key], l)
+		if len(t.readers[key]) == 0 {
+			delete(t.readers, key)
+		}
+	case t.locks[key] == l:
+		delete(t.locks, key)
 	}
 }
 
-// get returns the lock for key, which may have ended, or nil.
+// readersOf returns the readers of key, which may have ended.
+func (t *lockTable) readersOf(key string) []*Lock {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.readers[key]))
+}
+
+// get returns the exclusive lock for key, which may have ended, or nil.
 func (t *lockTable) get(key string) *Lock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.locks[key]
 }
 
-// valid returns the lock for key if it is valid, or nil.
+// valid returns the exclusive lock for key if it is valid, or nil.
 func (t *lockTable) valid(key string) *Lock {
 	if l := t.get(key); l != nil && l.Valid() {
 		return l
@@ -52,15 +83,24 @@ func (t *lockTable) valid(key string) *Lock {
 func (t *lockTable) all() []*Lock {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.AppendSeq([]*Lock{}, maps.Values(t.locks))
+	return t.allLocked()
+}
+
+func (t *lockTable) allLocked() []*Lock {
+	all := slices.AppendSeq([]*Lock{}, maps.Values(t.locks))
+	for _, readers := range t.readers {
+		all = slices.AppendSeq(all, maps.Keys(readers))
+	}
+	return all
 }
 
 // close empties the table for good, and returns its locks.
 func (t *lockTable) close() (locks []*Lock, wasOpen bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	locks = slices.Collect(maps.Values(t.locks))
+	locks = t.allLocked()
 	wasOpen = t.locks != nil
 	t.locks = nil
+	t.readers = nil
 	return locks, wasOpen
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -202,5 +203,27 @@ func TestMiniredis_Outage(t *testing.T) {
 		_, err := m.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.ErrorContains(t, err, "ERR broken")
+	})
+}
+
+// Readers work on miniredis, and its FastForward expires them.
+func TestMiniredis_Shared(t *testing.T) {
+	t.Parallel()
+	onMiniredis(t, redlock.Config{}, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
+		ctx := t.Context()
+		first, err := m.Lock(ctx, "a", asReader)
+		require.NoError(t, err)
+		second, err := m.TryLock(ctx, "a", asReader)
+		require.NoError(t, err)
+		require.NoError(t, second.Extend(ctx, 0))
+		require.NoError(t, first.Unlock(ctx))
+		state, err := m.Inspect(ctx, "a")
+		require.NoError(t, err)
+		require.Equal(t, "Reading", state.Reading, 1)
+		requirelock.Taken(t, m, "a")
+		server.FastForward(2 * time.Hour)
+		require.Equal(t, "keys", len(server.Keys()), 0)
+		require.NoError(t, m.Do(ctx, "a", noWork))
+		require.ErrorIs(t, second.Err(), redlock.ErrLost)
 	})
 }

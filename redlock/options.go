@@ -173,6 +173,7 @@ type lockOptions struct {
 	carry              any
 	wait               time.Duration // 0 for no limit
 	permits            int           // 0 for a plain lock
+	shared             bool
 	noWait             bool
 	noBarging          bool
 	noExpiry           bool
@@ -200,6 +201,9 @@ func (o *lockOptions) parse(cfg *Config, resource string, opts []LockOption) (er
 	if o.permits > 0 && o.check.err == nil {
 		_, err = cfg.key(permits.Key(resource, o.permits-1))
 		o.check.add(err)
+	}
+	if o.shared {
+		o.checkShared()
 	}
 	if o.noExpiry {
 		o.check.that(o.ttl == 0, "ttl", "expected WithTTL or WithNoExpiry, got both")

@@ -61,7 +61,9 @@ func (m *Manager) releaseAndWait(ctx context.Context, l *Lock, op node.Op, until
 	if r.wait(ctx, timeout, until).majorityReplied() && r.handoff != nil {
 		m.quorum.sleep(context.Background(), timeout.straggler, r.handoff.Done())
 	}
-	m.waiters.Notified(l.entry.Key, l.turn, r.subscribers())
+	if !l.entry.Shared { // the nodes keep a reader from passing a waiter
+		m.waiters.Notified(l.entry.Key, l.turn, r.subscribers())
+	}
 	return r
 }
 
@@ -100,7 +102,8 @@ func (m *Manager) leaveRelease(entered bool) {
 // sendRelease sends the release of an ended lock, and then wakes the next waiter.
 func (m *Manager) sendRelease(l *Lock, op node.Op) *round {
 	handoff := l.turn.Handoff()
-	op.Batchable = handoff == nil && op.TooLate == nil // a batch would be overtaken, and has no deadline
+	// A handoff would overtake a batch, which also knows neither deadlines nor readers.
+	op.Batchable = handoff == nil && op.TooLate == nil && !l.entry.Shared
 	r := m.quorum.sendWithHandoff(op, handoff)
 	m.unlist(l)
 	return r
@@ -141,5 +144,7 @@ func (m *Manager) forget(l *Lock) {
 // unlist removes an ended lock from the manager, and ends its turn.
 func (m *Manager) unlist(l *Lock) {
 	m.held.remove(l)
-	m.waiters.Ended(l.entry.Key, l.turn)
+	if !l.entry.Shared { // other readers may remain
+		m.waiters.Ended(l.entry.Key, l.turn)
+	}
 }

@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
@@ -14,7 +15,7 @@ import (
 //
 // The lock is valid for as long as a majority still has it, minus the clock drift allowance and
 // [Config.Margin]. Resume does not extend it: [WithTTL] applies to later extensions. [WithMaxHold]
-// counts from this call. [WithToken] and [WithNoExpiry] are not allowed.
+// counts from this call. [WithToken] and [WithNoExpiry] are not allowed, and a reader cannot be resumed.
 //
 // The error matches [ErrNotHeld] if no majority has the lock, [ErrExpired] if too little of its
 // TTL remains, [ErrAlreadyHeld] if this manager holds it, and [ErrNoQuorum] if too few nodes replied.
@@ -23,6 +24,7 @@ func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...Lo
 		o.check.that(o.token == "", "token", "Resume takes the token as an argument; remove WithToken")
 		o.check.that(!o.noExpiry, "WithNoExpiry", "not allowed with Resume, which reads the expiry from the nodes")
 		o.check.that(o.permits == 0, "WithPermits", "not allowed with Resume; give the resource of the permit")
+		o.check.that(!o.shared, "WithShared", "not allowed with Resume; acquire a new reader before you release the old one")
 		o.check.add(checkToken(token))
 		_, generated := node.Owner(token)
 		o.token = token
@@ -47,6 +49,10 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 	keys := m.quorum.runOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
 	holders := holdersOf(keys, a.opts.token)
 	err = a.restoreValidity(ctx, l, start, holders)
+	if keys.majorityHas(isReadersMarker) {
+		invalid := configErrorf("token", "the resource is held by readers, and a reader cannot be resumed")
+		err = &wrappedError{invalid.Error(), errors.Join(invalid, err)}
+	}
 	if err == nil {
 		err = a.adopt(ctx, l, holders)
 	}

@@ -16,7 +16,7 @@ import (
 type simProperty string
 
 const (
-	simExclusion  simProperty = "exclusion"  // a resource has at most one valid lock, and none is revived
+	simExclusion  simProperty = "exclusion"  // only readers are valid together, and no lock is revived
 	simQuorum     simProperty = "quorum"     // a valid lock has its key on a majority, unless data was lost
 	simRetention  simProperty = "retention"  // no key of a valid lock is deleted
 	simLiveness   simProperty = "liveness"   // a renewed lock survives while its holder reaches a usable majority
@@ -120,7 +120,7 @@ func (s *simulation) checkHoldsLocked() {
 		if h.ended {
 			s.failLocked(simExclusion, "%s is valid again", h.name())
 		}
-		if other := holders[h.key]; other != nil && other.Valid() {
+		if other := holders[h.key]; other != nil && other.Valid() && (!h.reads || !other.reads) {
 			s.failLocked(simExclusion, "%s and %s are both valid", other.name(), h.name())
 		}
 		holders[h.key] = h
@@ -141,10 +141,10 @@ func (s *simulation) checkKeysLocked(h *simHold) {
 	copies := 0
 	for i, n := range s.nodes {
 		s.checkRetentionLocked(h, n)
-		switch token := n.token(h.key); {
-		case token == h.Token() && n.keeps(h.key, needed):
+		switch left, present := n.remaining(h); {
+		case present && (left < 0 || float64(left) >= float64(needed)*n.clockRate):
 			copies++
-		case token != h.Token() && token != "":
+		case !present && n.Exists(h.key) && (!h.reads || n.Get(h.key) != readersMarker):
 			h.blocked[i] = time.Now()
 		}
 	}
@@ -158,11 +158,10 @@ func (s *simulation) checkKeysLocked(h *simHold) {
 func (s *simulation) checkRetentionLocked(h *simHold, n *simNode) {
 	// A release from an earlier use of a chosen token may still be on its way.
 	settled := h.token == "" || !n.InFlight(h.token)
-	present := n.token(h.key) == h.Token()
+	left, present := n.remaining(h)
 	early := time.Now().Before(h.kept[n.index])
 	switch {
 	case present && settled:
-		left := n.PTTL(h.key)
 		h.kept[n.index] = time.Now().Add(min(left-left/100, h.Remaining()))
 	case !present && early && !s.dataLostLocked(h) && h.Valid():
 		s.failLocked(simRetention, "the key of %s was deleted on node %d: %s", h.name(), n.index, s.describe(h.key))
@@ -236,7 +235,7 @@ func (s *simulation) checkRecovery() {
 func (s *simulation) checkEmptyLocked() {
 	for _, n := range s.nodes {
 		for _, key := range n.Keys() {
-			if !strings.HasPrefix(key, "redlock:{") {
+			if !strings.HasPrefix(key, "redlock:{") || strings.Contains(key, "}:readers:") {
 				s.failLocked(simCleanup, "%s outlasts every TTL: %s", key, s.describe(key))
 			}
 		}
@@ -257,7 +256,7 @@ func (s *simulation) checkReleasedLocked() {
 		}
 		settle := simReconnectTime + simRepairTime + p.guard
 		for i, n := range s.nodes {
-			if n.healthyFor(settle) && p.paths[i].healthyFor(settle) && n.token(h.key) == h.Token() {
+			if _, present := n.remaining(h); present && n.healthyFor(settle) && p.paths[i].healthyFor(settle) {
 				s.failLocked(simCleanup, "%s was unlocked but is still on node %d", h.name(), i)
 			}
 		}

@@ -43,10 +43,13 @@ func (n *simNode) token(key string) string {
 	return token
 }
 
-// keeps reports whether key exists and does not expire within d of true time.
-func (n *simNode) keeps(key string, d time.Duration) bool {
-	left := n.PTTL(key)
-	return left == -1 || float64(left) >= float64(d)*n.clockRate
+// remaining reports whether n has h, and for how long by its clock; negative means forever.
+func (n *simNode) remaining(h *simHold) (left time.Duration, present bool) {
+	if !h.reads {
+		return n.PTTL(h.key), n.token(h.key) == h.Token()
+	}
+	left, present = readerTTL(n.Node, h.key, h.Token())
+	return min(left, n.PTTL(h.key)), present && n.Get(h.key) == readersMarker
 }
 
 func (s *simulation) startNodes(rng simRand) {

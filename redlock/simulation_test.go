@@ -22,7 +22,7 @@ var (
 	simTrace    = flag.Bool("sim.trace", false, "print the history of each seed that fails")
 )
 
-// TestSimulation checks that a resource never has two holders and that a
+// TestSimulation checks that a resource never has a writer and another holder, and that a
 // minority failure loses no lock, under random workloads and faults in fake
 // time. The properties are listed in simulation_check_test.go.
 //
@@ -98,7 +98,7 @@ type simProfile struct {
 	holdTime  time.Duration // upper bound between two calls on a lock
 
 	// Probabilities of using a feature.
-	renew, fence, reuse, handOver float64
+	renew, fence, reuse, handOver, share float64
 }
 
 func simulate(t *testing.T, seed uint64) {
@@ -118,6 +118,7 @@ func simulate(t *testing.T, seed uint64) {
 			fence:     simPick(rng, 0, 0.5, 1),
 			reuse:     simPick(rng, 0, 0.3, 0.9),
 			handOver:  simPick(rng, 0, 0.3, 0.7),
+			share:     []float64{0, 0.3, 0.7}[seed%3],
 		},
 	}
 	defer s.report()

@@ -23,22 +23,30 @@ type State struct {
 	Remaining time.Duration // how long a majority keeps the lock; negative if it does not expire
 	Fence     uint64        // the fencing token, or 0
 
+	// Shared means that readers hold the resource; see [WithShared]. Remaining is then that of the last, and
+	// there is no Token or Owner. Reading counts them, and Readers has their Config.Owner; of very many, only some.
+	Shared  bool     `json:",omitempty"`
+	Reading int      `json:",omitempty"`
+	Readers []string `json:",omitempty"`
+
 	Nodes []NodeState // in the order of Config.Nodes
 
-	// Waiting counts the entries in the queue on the nodes. A manager has one for all its callers, or
-	// with [WithPermits] up to one for each permit. Waiters has their Config.Owner in the order in
+	// Waiting counts the entries in the queue on the nodes. A manager has one for all its writers, one
+	// for each reader, and with [WithPermits] up to one for each permit.
+	// Waiters has their Config.Owner in the order in
 	// which they will be served; of very many, only the first. Both are zero if the nodes refuse the queue.
 	Waiting int      `json:",omitempty"`
 	Waiters []string `json:",omitempty"`
 }
 
-// NodeState is one node's view of a resource. Token is empty if the node has no lock.
+// NodeState is one node's view of a resource. Token is empty if the node has no lock, or only readers.
 type NodeState struct {
 	Node      string
 	Token     string
 	Owner     string
 	Remaining time.Duration // negative if the key does not expire
 	Err       error         // why the node did not reply, or why the key could not be read
+	Shared    bool          `json:",omitempty"` // readers hold the key
 }
 
 // These types have no methods, so that printing them does not recurse.
@@ -64,10 +72,8 @@ func (s State) Format(f fmt.State, verb rune) {
 		plain.Resource = quoteUnprintable(plain.Resource)
 		plain.Token = quoteUnprintable(plain.Token)
 		plain.Owner = quoteUnprintable(plain.Owner)
-		plain.Waiters = slices.Clone(plain.Waiters)
-		for i, owner := range plain.Waiters {
-			plain.Waiters[i] = quoteUnprintable(owner)
-		}
+		plain.Waiters = quoteAllUnprintable(plain.Waiters)
+		plain.Readers = quoteAllUnprintable(plain.Readers)
 	}
 	formatAs(f, verb, plain)
 }
@@ -102,6 +108,14 @@ func quoteUnprintable(s string) string {
 		return s
 	}
 	return strconv.Quote(s)
+}
+
+func quoteAllUnprintable(all []string) []string {
+	quoted := slices.Clone(all)
+	for i, s := range all {
+		quoted[i] = quoteUnprintable(s)
+	}
+	return quoted
 }
 
 // MarshalJSON implements [json.Marshaler]. It shortens the tokens.

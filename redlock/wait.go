@@ -38,13 +38,17 @@ func (m *Manager) newRoom() *wait.Room {
 
 func (m *Manager) adviceTimeouts() timeouts { return m.cfg.timeouts(m.cfg.TTL).atMost(maxAdviceWait) }
 
-func (o *lockOptions) queue() queue.ID { return queue.ID{Key: o.key, Permits: o.permits} }
+func (o *lockOptions) queue() queue.ID {
+	return queue.ID{Key: o.key, Permits: o.permits, Shared: o.shared}
+}
+
+var errReentered = fmt.Errorf("%w by the caller; locks are not reentrant", ErrAlreadyHeld)
 
 // wait implements Lock.
 func (a *acquisition) wait(ctx context.Context) (*Lock, error) {
 	switch {
-	case a.everyKey(func(key string) bool { return a.m.endsWithLock(ctx, key) }):
-		return nil, fmt.Errorf("%w by the caller; locks are not reentrant", ErrAlreadyHeld)
+	case a.everyKey(func(key string) bool { return a.m.enclosingLock(ctx, key) != nil }):
+		return nil, errReentered
 	case a.opts.noWait:
 		return a.try(ctx)
 	}
@@ -59,7 +63,9 @@ func (a *acquisition) wait(ctx context.Context) (*Lock, error) {
 
 // try implements TryLock.
 func (a *acquisition) try(ctx context.Context) (*Lock, error) {
-	switch {
+	switch holder := a.m.enclosingLock(ctx, a.opts.key); {
+	case holder != nil && a.opts.permits == 0 && (a.opts.shared || holder.entry.Shared):
+		return nil, errReentered // a second reader would succeed only while no writer waits
 	case a.opts.noBarging && a.m.waiters.Contended(a.opts.queue()):
 		return nil, fmt.Errorf("%w: others are waiting for it", ErrTaken)
 	case a.opts.permits > 0:
@@ -104,9 +110,13 @@ func (a *acquisition) mayAwaitOwnToken(ctx context.Context) bool {
 
 func (a *acquisition) inTurn(ctx context.Context, req wait.Request) (*Lock, error) {
 	req.Queue = a.opts.queue()
-	req.Resource = exclusiveLock{a}
-	if a.opts.permits > 0 {
+	switch {
+	case a.opts.permits > 0:
 		req.Resource = anyPermit{a}
+	case a.opts.shared:
+		req.Resource = sharedLock{a}
+	default:
+		req.Resource = exclusiveLock{a}
 	}
 	result := a.m.waiters.Wait(ctx, req)
 	a.waited = result.Waited
@@ -177,7 +187,7 @@ func timeUntilFree(v votes) time.Duration {
 // hasForeignToken reports whether a key may belong to another library, which announces no release.
 func hasForeignToken(r *node.Result) bool {
 	_, generated := node.Owner(r.Token)
-	return r.Exists && !generated
+	return r.Exists && !generated && r.Token != node.ReadersMarker && r.Token != node.WriterWaits
 }
 
 // explainWait returns the error for a wait that has not acquired. ctx is the caller's context.

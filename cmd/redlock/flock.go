@@ -37,9 +37,10 @@ func (f *flockFlags) register(flags *pflag.FlagSet) {
 	mode("exclusive-e", "e", "exclusive") // a flag has only one shorthand
 	mode("shared", "s", "shared")
 	mode("unlock", "u", "unlock")
-	for _, name := range []string{"no-fork", "version", "exclusive", "exclusive-e", "shared", "unlock"} {
+	for _, name := range []string{"no-fork", "version", "exclusive", "exclusive-e", "unlock"} {
 		_ = flags.MarkHidden(name)
 	}
+	flags.Lookup("shared").Usage = "share the lock with other runs that have -s"
 }
 
 // flockOptions maps the long options of flock(1) to flags.
@@ -64,10 +65,10 @@ func expandFlockOption(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	return pflag.NormalizedName(name)
 }
 
+func (f *flockFlags) shared() bool { return f.mode == "shared" }
+
 func (f *flockFlags) validate() error {
 	switch {
-	case f.mode == "shared":
-		return errors.New("-s is not supported: locks are exclusive")
 	case f.mode == "unlock":
 		return errors.New("-u is not supported: the lock is released when the command ends; see 'redlock unlock'")
 	case f.noFork && f.detach:

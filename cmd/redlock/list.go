@@ -58,6 +58,7 @@ type listedLock struct {
 	Name    string        `json:"name"`
 	State   string        `json:"state"`
 	Holder  *listedHolder `json:"holder,omitempty"`
+	Shared  *readers      `json:"shared,omitempty"`
 	Nodes   int           `json:"nodes"`
 	Waiting int           `json:"waiting"`
 	Waiters []string      `json:"waiters,omitempty"`
@@ -82,6 +83,7 @@ func newListView(listing redlock.Listing, nodes int) listView {
 		} else if l.Nodes+len(v.Failed) > nodes/2 {
 			lock.State = stateUnknown
 		}
+		lock.Shared = newReaders(l.Shared, l.Reading, l.Readers, l.Remaining)
 		if l.Nodes > 0 {
 			lock.Holder = &listedHolder{Owner: l.Owner, RemainingMS: max(l.Remaining.Milliseconds(), -1), Fence: l.Fence}
 		}
@@ -100,6 +102,9 @@ func (v listView) writeText(w io.Writer) {
 			if h.RemainingMS >= 0 {
 				remaining = (time.Duration(h.RemainingMS) * time.Millisecond).String()
 			}
+		}
+		if l.Shared != nil {
+			owner = l.Shared.String()
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\t%d/%d\n",
 			printable(l.Name), l.State, owner, remaining, l.Waiting, l.Nodes, v.Nodes)

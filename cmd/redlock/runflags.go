@@ -13,7 +13,7 @@ import (
 
 const runHelp = `Run acquires the lock NAME, renews it while COMMAND runs, and releases it.
 If the lock cannot be renewed, COMMAND and its descendants are terminated.
-The options of flock(1) are accepted, except for -s and -u.
+The options of flock(1) are accepted, except for -u.
 
 The exit status is that of COMMAND, or:
   1    the lock is held (see -E)    75   the lock was lost
@@ -84,6 +84,10 @@ func (f *runFlags) validate(cmd *cobra.Command, args []string) (err error) {
 		return err
 	case f.ttl.set && f.ttl.value == 0:
 		return errors.New("--ttl must be positive")
+	case f.flock.shared() && f.fence:
+		return errors.New("-s cannot be combined with --fence, because concurrent readers have no order")
+	case f.flock.shared() && f.schedule.given():
+		return errors.New("-s cannot be combined with --every, --at, --id or --once, because their runs must not overlap")
 	}
 	return cmp.Or(f.schedule.validate(cmd.Flags()), f.flock.validate())
 }
@@ -92,6 +96,9 @@ func (f *runFlags) validate(cmd *cobra.Command, args []string) (err error) {
 func (f *runFlags) lockOptions(opts ...redlock.LockOption) []redlock.LockOption {
 	if f.fence {
 		opts = append(opts, redlock.WithFence())
+	}
+	if f.flock.shared() {
+		opts = append(opts, redlock.WithShared())
 	}
 	return opts
 }

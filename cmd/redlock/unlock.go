@@ -41,7 +41,8 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 			if err := m.ForceUnlock(cmd.Context(), args[0]); err != nil {
 				return managerError(err)
 			}
-			return printResult(unlockResult{Name: args[0], Released: true, Holder: newLockView(state).Holder}, *asJSON)
+			view := newLockView(state)
+			return printResult(unlockResult{Name: args[0], Released: true, Holder: view.Holder, Shared: view.Shared}, *asJSON)
 		})
 	}
 	return cmd
@@ -49,7 +50,8 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 
 // hasKey reports whether there is anything to release, even on a minority of the nodes.
 func hasKey(state redlock.State) bool {
-	return state.Locked || slices.ContainsFunc(state.Nodes, func(n redlock.NodeState) bool { return n.Token != "" })
+	held := func(n redlock.NodeState) bool { return n.Token != "" || n.Shared }
+	return state.Locked || slices.ContainsFunc(state.Nodes, held)
 }
 
 // confirm returns nil if the user agrees to release the lock and its holder has not changed meanwhile.
@@ -71,7 +73,7 @@ func confirm(ctx context.Context, m *redlock.Manager, state redlock.State) error
 	if err != nil {
 		return managerError(err)
 	}
-	if current.Token != state.Token {
+	if current.Token != state.Token || current.Shared != state.Shared {
 		summary := newLockView(current).summary()
 		return withStatus(statusFailure, fmt.Errorf("not released, because the holder has changed: %s", summary))
 	}
@@ -79,15 +81,18 @@ func confirm(ctx context.Context, m *redlock.Manager, state redlock.State) error
 }
 
 type unlockResult struct {
-	Name     string  `json:"name"`
-	Released bool    `json:"released"`
-	Holder   *holder `json:"holder,omitempty"`
+	Name     string   `json:"name"`
+	Released bool     `json:"released"`
+	Holder   *holder  `json:"holder,omitempty"`
+	Shared   *readers `json:"shared,omitempty"`
 }
 
 func (r unlockResult) writeText(w io.Writer) {
 	switch {
 	case !r.Released:
 		fmt.Fprintf(w, "%q is free\n", r.Name)
+	case r.Shared != nil:
+		fmt.Fprintf(w, "released %q, which was held by %v\n", r.Name, r.Shared)
 	case r.Holder == nil:
 		fmt.Fprintf(w, "released %q\n", r.Name)
 	default:

@@ -26,6 +26,7 @@ func TestQuickstart(t *testing.T) {
 		"in-memory nodes":  {nil, true, nil, "The nodes come back"},
 		"external nodes":   {nil, false, nil, "The job is done"},
 		"waiters in order": {nil, false, nil, "Erin has the lock"},
+		"readers":          {nil, false, nil, "They hold it together"},
 		"step fails": {func(q *redlocktest.Quorum) error {
 			_, err := q.Manager.TryLock(context.Background(), prefix+resource)
 			return err

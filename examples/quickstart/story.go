@@ -81,6 +81,7 @@ func (s *story) steps() []step {
 			{"Alice needs more time", s.extend},
 			{"Bob waits, and is next", s.handOver},
 			{"Three more services wait, and are served in order", s.queueUp},
+			{"Alice and Bob only read, and then Bob writes", s.share},
 			{"Bob's job hangs", s.hang},
 			{"Alice has a long job", s.work},
 		}
@@ -92,6 +93,7 @@ func (s *story) steps() []step {
 		{"A node dies", s.loseOne},
 		{"Bob waits, and is next", s.handOver},
 		{"Three more services wait, and are served in order", s.queueUp},
+		{"Alice and Bob only read, and then Bob writes", s.share},
 		{"Bob's job hangs", s.hang},
 		{"Alice has a long job, and most nodes die", s.loseMost},
 		{"The nodes come back", s.comeBack},

@@ -25,8 +25,8 @@ func (a *advice) appendKeys(buf []string) []string {
 type Advice struct {
 	Place Place // after a join
 
-	Waiting int      // the number of waiters, after one has left or in a list
-	Owners  []string // of the first waiters in a list
+	Waiting int      // the number of waiters after one has left, or the length of a list
+	Owners  []string // of the first in a list
 
 	Keys []KeyState // for each key of a survey
 }
@@ -57,7 +57,7 @@ func (c *command) decodeAdviceLocked(r *link.Reply) *Result {
 		if r.Kind == link.KindInteger {
 			a = &Advice{Waiting: int(r.N)}
 		}
-	case opWaiters:
+	case opWaiters, opReaders:
 		a = decodeWaiters(r)
 	case opSurvey:
 		a = decodeSurvey(r, len(c.Op.advice.keys))

@@ -17,6 +17,7 @@ var (
 	lookScript    = link.NewScript(scripts.Look)
 	pingScript    = link.NewScript(scripts.Ping)
 	queueScript   = link.NewScript(scripts.Queue)
+	readerScript  = link.NewScript(scripts.Reader)
 	releaseScript = link.NewScript(scripts.Release)
 	repairScript  = link.NewScript(scripts.Repair)
 	retireScript  = link.NewScript(scripts.Retire)
@@ -24,7 +25,7 @@ var (
 	surveyScript  = link.NewScript(scripts.Survey)
 	waitersScript = link.NewScript(scripts.Waiters)
 
-	// preloaded leaves out those that no round of a lock needs, to stay within TCP's initial window.
+	// preloaded leaves out those that no round of an exclusive lock needs, to stay within TCP's initial window.
 	preloaded = link.NewScriptSet(
 		acquireScript, batchScript, confirmScript, extendScript, lookScript, pingScript, queueScript, releaseScript,
 		repairScript, retireScript, setScript, surveyScript,
@@ -44,6 +45,9 @@ const (
 
 // encode returns the command for an operation. It appends the arguments to buf.
 func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
+	if op.shared || kind == opReaders {
+		return n.encodeForReader(kind, op, buf)
+	}
 	switch kind {
 	case opSet:
 		return link.Request{Args: append(buf, "SET", op.key, op.token, "NX", "PX", op.ttl, "GET"), Replicate: true}
@@ -73,7 +77,8 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 			args := append(buf, "1", op.key, op.token, op.value, op.ttl)
 			return link.Request{Script: retireScript, Args: args, TooLate: op.TooLate}
 		}
-		return link.Request{Script: releaseScript, Args: n.releaseArgs(buf, op), TooLate: op.TooLate}
+		args := n.appendChannel(append(buf, "1", op.key, op.token), op)
+		return link.Request{Script: releaseScript, Args: args, TooLate: op.TooLate}
 	case opRead:
 		rewriteToken := ""
 		if n.cfg.Settings.Replicas > 0 {
@@ -103,8 +108,8 @@ func (n *Node) pingArgs(buf []string, op *Op) []string {
 	return append(buf, "0", "") // the argument is for hooks that expect a key
 }
 
-func (n *Node) releaseArgs(buf []string, op *Op) []string {
-	buf = append(buf, "1", op.key, op.token)
+// appendChannel appends the arguments that tell a release where to publish.
+func (n *Node) appendChannel(buf []string, op *Op) []string {
 	if op.Quiet {
 		return append(buf, "")
 	}

@@ -12,6 +12,7 @@ type Entry struct {
 	Token    Token
 	Fence    uint64 // the fencing token, or 0
 	NoExpiry bool
+	Shared   bool // it is a reader
 
 	lostAfter   atomic.Uint32             // 1 plus the latest round whose confirmation a node has gone back on
 	reservation atomic.Pointer[time.Time] // see Reserve

@@ -27,7 +27,7 @@ func (c *Candidates) Add(other Candidates) {
 	}
 }
 
-// FindLocks returns the keys that start with prefix, and that have a queue or hold a generated token.
+// FindLocks returns the keys that start with prefix, and that have a queue, readers or a generated token.
 // It includes the other strings of each master that has at most maxOthers. On error it may return some keys.
 func (n *Node) FindLocks(ctx context.Context, prefix string, maxOthers int) (Candidates, error) {
 	var mu sync.Mutex
@@ -117,6 +117,7 @@ func (s *lockScan) addStrings(ctx context.Context, keys []string) error {
 
 func (s *lockScan) addString(key string, start *redis.StringCmd) error {
 	_, generated := Owner(start.Val())
+	generated = generated || start.Val() == ReadersMarker
 	_, known := s.found.Keys[key]
 	var err error
 	if start.Err() != nil {

@@ -32,6 +32,9 @@ type Op struct {
 	value string // to store (opRepair, opRelease) or to replace (opSetFence)
 	fence uint64 // to propose (opAcquire) or to store (opSetFence)
 
+	shared   bool // it concerns a reader
+	arriving bool // see Arrive
+
 	advice *advice // the arguments of an advisory operation
 }
 
@@ -57,6 +60,7 @@ const (
 	opJoin
 	opLeave
 	opWaiters
+	opReaders
 	opSurvey
 )
 
@@ -87,6 +91,7 @@ func keyOp(kind opKind, key, token string) Op {
 func entryOp(kind opKind, e *Entry, ttl string) Op {
 	op := keyOp(kind, e.Key, e.Token.Text())
 	op.entry = e
+	op.shared = e.Shared
 	op.ttl = ttl
 	return op
 }

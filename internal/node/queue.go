@@ -15,11 +15,17 @@ import (
 type Queue struct {
 	Key     string // of the resource
 	Permits int    // 0 for a lock
+	Shared  bool   // the waiters are readers, which have one order with those of the lock
 }
 
 // queueInfix precedes the resource's key in the name of its queue. The ACL pattern
 // redlock:{*}:queue:* covers that name, and the incompatible queue of wire version 2678721f.
 const queueInfix = ":{2}:queue:"
+
+// InviteReaders, as the only invitation, goes to all readers up to the next writer.
+const InviteReaders = "readers"
+
+func (q Queue) name() string { return "redlock:" + q.tag() + queueInfix + q.Key }
 
 func (q Queue) tag() string { return slotTags()[slotOf(q.Key)] }
 
@@ -60,13 +66,17 @@ func (q Queue) Released(waiter string) Op { return q.update(opLeave, "released",
 func Waiters(key string) Op { return Queue{Key: key}.op(opWaiters) }
 
 func (q Queue) update(kind opKind, action, waiter string, args ...string) Op {
-	return q.op(kind, append([]string{strconv.Itoa(q.Permits), action, waiter}, args...)...)
+	waitsFor := strconv.Itoa(q.Permits)
+	if q.Shared {
+		waitsFor = "shared"
+	}
+	return q.op(kind, append([]string{waitsFor, action, waiter}, args...)...)
 }
 
 func (q Queue) op(kind opKind, args ...string) Op {
 	op := keyOp(kind, q.Key, "")
 	op.Background = true
-	op.advice = &advice{keys: []string{"redlock:" + q.tag() + queueInfix + q.Key}, channels: q.channelPrefix(), args: args}
+	op.advice = &advice{keys: []string{q.name()}, channels: q.channelPrefix(), args: args}
 	return op
 }
 

@@ -55,6 +55,10 @@ func (e *Entry) depart(op node.Op) *Departure {
 	e.renewals = 0
 	e.renewAt = time.Time{}
 	e.status = Status{}
+	e.invitation = ""
+	if e.queue.id.Shared { // the nodes count only the writers for it
+		return c.newDeparture(op, 0)
+	}
 	return c.newDeparture(op, len(e.queue.entries))
 }
 

@@ -32,7 +32,7 @@ func NewClient(nodes []*node.Node, owner string) *Client {
 
 func (c *Client) majority() int { return len(c.nodes)/2 + 1 }
 
-// An ID names a queue. A lock and each size of a semaphore have their own.
+// An ID names a queue. A lock and each size of a semaphore have their own. Readers are in that of the lock.
 type ID = node.Queue
 
 // A Queue is a process's handle on one queue. Its entries share a subscription, the mailbox.

@@ -6,6 +6,7 @@
 -- The queue is one sorted set, so that it is never lost in part. Each waiter has two members:
 --   its ID         scored by its ticket. A lock and each size of a semaphore have their own range, below the epoch.
 --   '~' and its ID scored by the end of its lease, from the epoch on.
+-- A reader has a third, '+' and its ID, with the score 3e15.
 -- The member '~' is the end of the newest lease. The key expires with that lease, so its countdown is
 -- the queue's clock. The documented ACL does not allow TIME.
 local queue, epoch, lease = KEYS[1], 2e15, 1350

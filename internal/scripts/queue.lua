@@ -1,25 +1,27 @@
 -- Updates a queue of waiters. It never reads or writes a lock.
 -- KEYS[1], ARGV[1], ARGV[2] see entries.lua
--- ARGV[3] the number of permits, or 0 for a lock. It selects the range of scores.
+-- ARGV[3] the number of permits, 0 for a lock, or 'shared' for a reader. A lock and its readers have one order.
 -- ARGV[4] the action:
 --   join      adds the waiter, or renews its lease
 --   leave     removes it, and wakes the next waiter if it was first
 --   acquired  removes it and wakes nobody, because the next waiter can do nothing before the release
 --   released  removes it and wakes the first waiter
 -- ARGV[5] the waiter's ID; may be empty with released
--- ARGV[6]... for join, the ticket or 0 for a new one; for leave, one invitation for each of the next waiters
+-- ARGV[6]... for join, the ticket or 0 for a new one; for leave, one invitation for each of the next waiters,
+--   or 'readers' for all of them up to the next writer
 -- Returns, for join: the ticket, the number of waiters ahead, the time until next_expiry, and the
--- prefix that a client's hook has added to the key. Otherwise, the number of waiters.
+-- prefix that a client's hook has added to the key. Otherwise, the number of waiters; to a reader, of writers.
 local action, me = ARGV[4], ARGV[5]
 if ttl == -2 and action ~= 'join' then
   return 0
 end
-local low = ARGV[3] * 1e12
+local shared = ARGV[3] == 'shared'
+local low = shared and 0 or ARGV[3] * 1e12
 local high = low + 1e12
 
 -- remove returns whether the waiter was in the queue.
 local function remove(waiter)
-  return redis.call('ZREM', queue, waiter, '~' .. waiter) == 2
+  return redis.call('ZREM', queue, waiter, '~' .. waiter, '+' .. waiter) >= 2
 end
 
 -- Remove the waiters whose lease has ended. Others may have frozen with them, so the member '~!' marks
@@ -88,6 +90,9 @@ if action == 'join' then
   end
   redis.call('ZADD', queue, low + ticket, me, now + lease, '~' .. me, now + lease, '~')
   redis.call('PEXPIRE', queue, lease)
+  if shared then
+    redis.call('ZADD', queue, 3e15, '+' .. me)
+  end
   local ahead = place()
   if ahead > 0 and (before == 0 or swept) then
     wake(0, 'first')
@@ -102,9 +107,21 @@ end
 if before then
   remove(me)
 end
-for i = 6, #ARGV do
-  if not wake(i - 6, ARGV[i]) then
-    break
+if ARGV[6] == 'readers' then
+  local rank, waiter = 0, at(0)
+  while waiter and redis.call('ZSCORE', queue, '+' .. waiter) do
+    if notify(waiter, 'readers') then
+      rank = rank + 1
+    else
+      remove(waiter)
+    end
+    waiter = at(rank)
+  end
+else
+  for i = 6, #ARGV do
+    if not wake(i - 6, ARGV[i]) then
+      break
+    end
   end
 end
 if action == 'released' or swept or action == 'leave' and before == 0 then
@@ -114,4 +131,4 @@ local waiting = redis.call('ZCOUNT', queue, low, high)
 if waiting == 0 and redis.call('ZCOUNT', queue, 0, epoch - 1) == 0 then
   redis.call('DEL', queue)
 end
-return waiting
+return waiting - (shared and redis.call('ZCOUNT', queue, 3e15, 3e15) or 0)

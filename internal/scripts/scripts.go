@@ -21,6 +21,7 @@ var (
 	Look    = read("replica.lua") + read("look.lua")
 	Ping    = read("ping.lua")
 	Queue   = read("entries.lua") + read("queue.lua")
+	Reader  = read("guard.lua") + read("replica.lua") + read("reader.lua")
 	Release = read("replica.lua") + read("release.lua")
 	Repair  = read("guard.lua") + read("repair.lua")
 	Retire  = read("replica.lua") + read("retire.lua")
@@ -31,7 +32,7 @@ var (
 
 // All lists the scripts.
 var All = []string{
-	Acquire, Admit, Batch, Confirm, Extend, Look, Ping, Queue, Release, Repair, Retire, Set, Survey, Waiters,
+	Acquire, Admit, Batch, Confirm, Extend, Look, Ping, Queue, Reader, Release, Repair, Retire, Set, Survey, Waiters,
 }
 
 // read returns a file without its comment lines, which keeps the handshake within TCP's initial window.

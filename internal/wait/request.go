@@ -18,7 +18,9 @@ type Request struct {
 }
 
 // exclusive reports whether a holder keeps everyone else out.
-func (r *Request) exclusive() bool { return r.Queue.Permits == 0 }
+func (r *Request) exclusive() bool { return isExclusive(r.Queue) }
+
+func isExclusive(id queue.ID) bool { return id.Permits == 0 && !id.Shared }
 
 // A Resource is what one caller wants to acquire. Its methods are called on the caller's goroutine.
 type Resource interface {

@@ -9,6 +9,9 @@ import (
 )
 
 const (
+	// maxReaderSeats keeps a crowd of readers from flooding the nodes. The others follow in the next group.
+	maxReaderSeats = 1024
+
 	// lingerTime is how long a contended turnstile outlives its callers. A caller that returns meanwhile
 	// finds its subscription in place, and knows that it must go to the back of the queue.
 	lingerTime = time.Second
@@ -52,7 +55,7 @@ type turnstile struct {
 	users      int
 	removal    *time.Timer
 	queue      *queue.Queue // nil until a caller needs it
-	queued     sighting     // of other processes in the queue
+	queued     sighting     // of other processes in the queue; for readers, of writers
 	subscribed sighting     // of clients that a release has notified, whether they are in the queue or not
 	listened   bool         // this process has been one of those clients since its last release
 }
@@ -81,7 +84,7 @@ func (r *Room) Contended(id queue.ID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := r.turnstiles[id]
-	return t != nil && (t.contendedLocked() || id.Permits == 0 && !t.line.empty())
+	return t != nil && (t.contendedLocked() || isExclusive(id) && !t.line.empty())
 }
 
 // contended reports whether a new caller must go to the back of the queue.
@@ -133,12 +136,20 @@ func (r *Room) openLocked(id queue.ID) *turnstile {
 		t = turnstiles.Get().(*turnstile)
 		t.room = r
 		t.id = id
-		t.line.seats = max(id.Permits, 1)
+		t.line.seats = seats(id)
 		t.line.maxOutageTime = r.cfg.MaxOutageTime
 		r.turnstiles[id] = t
 	}
 	t.users++
 	return t
+}
+
+// seats returns how many callers of this process can be served together.
+func seats(id queue.ID) int {
+	if id.Shared {
+		return maxReaderSeats
+	}
+	return max(id.Permits, 1)
 }
 
 func (r *Room) close(t *turnstile) {

@@ -44,7 +44,8 @@ func (r *Room) observe(id queue.ID, d *queue.Departure) *queue.Departure {
 }
 
 // A Turn is a holder's duty to wake the first waiter when its lock ends. A lock that has not come through the
-// queue has none, and a nil Turn is valid: the first waiter listens for its release. A permit always has one.
+// queue has none, and a nil Turn is valid: the first waiter listens for its release. Nor has a reader,
+// because only the nodes know which is the last. A permit always has one.
 type Turn struct {
 	room     *Room
 	id       queue.ID
@@ -56,7 +57,7 @@ func (r *Room) newTurn(id queue.ID, e *queue.Entry) *Turn {
 	switch {
 	case id.Permits > 0:
 		return &Turn{room: r, id: id}
-	case e != nil:
+	case e != nil && !id.Shared:
 		return &Turn{room: r, id: id, entry: e}
 	}
 	return nil
@@ -82,8 +83,8 @@ func (r *Room) Ended(key string, t *Turn) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if gate := r.turnstiles[queue.ID{Key: key}]; gate != nil {
-		gate.line.released()
+	if writers := r.turnstiles[queue.ID{Key: key}]; writers != nil {
+		writers.line.released()
 	}
 }
 

@@ -23,7 +23,8 @@
 //   - The holder of a lock that came through the queue wakes the first waiter when it releases.
 //   - A holder that never waited wakes nobody. That is why the first waiter listens for releases.
 //   - A waiter that has found a free permit leaves the queue at once. That wakes the next, and invites one
-//     waiter to each further free permit. The release of any permit wakes the first waiter.
+//     waiter to each further free permit. The release of any permit wakes the first waiter. A reader leaves
+//     when it has acquired, and invites all readers up to the next writer.
 //
 // Two kinds of attempt ignore the order: the last that Request.Attempts allows, and those during an outage.
 //
@@ -197,7 +198,7 @@ func (w *waiter) listen(status queue.Status) {
 	} else {
 		w.turnstile.listen(w.entry, w.req.Resource)
 	}
-	if status.Woken && !w.req.exclusive() { // a holder whose permit expires wakes it a moment before the key does
+	if status.Woken && w.req.Queue.Permits > 0 { // a holder whose permit expires wakes it a moment before the key does
 		w.schedule.retryWithin(w.schedule.baseDelay() / 8)
 	}
 	if !status.NoQueue { // a long backoff must not hold up the queue

@@ -6,6 +6,8 @@ import (
 	"crypto/tls"
 	"math"
 	"net"
+	"regexp"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -40,7 +42,7 @@ type Crowd struct {
 	Nodes   int
 	Distant bool // every other client is CrowdDistance farther away
 	Hold    time.Duration
-	Permits int // 0 for a lock
+	Permits int // the most holders at once; 0 for a lock
 }
 
 // A Library opens one client on some servers. It is closed with tb.
@@ -53,6 +55,7 @@ type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 type CrowdResult struct {
 	PerSecond   float64
 	Requests    float64       // per acquisition and server
+	ServerTime  time.Duration // in scripts, per acquisition and server
 	LongestWait time.Duration // including the waits that had not ended
 	MostPassed  int           // the most acquisitions during one wait
 }
@@ -69,13 +72,14 @@ func (c Crowd) Measure(tb testing.TB) CrowdResult {
 		tb.Fatal(missing)
 	}
 	var near, far []string
-	for _, s := range servers.StartN(tb, servers.Installed, c.Nodes, servers.Options{}) {
+	all := servers.StartN(tb, servers.Installed, c.Nodes, servers.Options{})
+	for _, s := range all {
 		near = append(near, s.Addr)
 		if c.Distant {
 			far = append(far, proxy.StartRelay(tb, s.Addr, CrowdDistance).Addr)
 		}
 	}
-	run := &crowdRun{Crowd: c, tb: tb}
+	run := &crowdRun{Crowd: c, tb: tb, server: all[0]}
 	takes := make([]Take, c.Clients)
 	for i := range takes {
 		addrs := near
@@ -90,6 +94,7 @@ func (c Crowd) Measure(tb testing.TB) CrowdResult {
 type crowdRun struct {
 	Crowd
 	tb           testing.TB
+	server       *servers.Server
 	requests     requestCounter
 	acquisitions atomic.Int64
 	holders      atomic.Int64
@@ -110,7 +115,7 @@ func (r *crowdRun) measure(takes []Take) CrowdResult {
 		}
 	}
 	time.Sleep(CrowdWarmUp)
-	requests := r.requests.Load()
+	requests, serverTime := r.requests.Load(), r.serverTime()
 	r.mu.Lock()
 	r.from = time.Now()
 	r.before = r.acquisitions.Load()
@@ -119,11 +124,25 @@ func (r *crowdRun) measure(takes []Take) CrowdResult {
 	acquisitions := float64(r.acquisitions.Load() - r.before)
 	requests = r.requests.Load() - requests
 	took := time.Since(r.from)
+	r.result.ServerTime = time.Duration(float64(r.serverTime()-serverTime) / acquisitions)
 	stop()
 	callers.Wait()
 	r.result.PerSecond = cmp.Or(r.result.PerSecond, acquisitions/took.Seconds())
 	r.result.Requests = float64(requests) / acquisitions / float64(r.Nodes)
 	return r.result
+}
+
+var scriptTime = regexp.MustCompile(`cmdstat_evalsha:calls=\d+,usec=(\d+)`)
+
+// serverTime returns how long the first server has run scripts.
+func (r *crowdRun) serverTime() time.Duration {
+	stats, err := r.server.Client.Info(r.tb.Context(), "commandstats").Result()
+	require.NoError(r.tb, err)
+	var micros int
+	if found := scriptTime.FindStringSubmatch(stats); found != nil {
+		micros, _ = strconv.Atoi(found[1])
+	}
+	return time.Duration(micros) * time.Microsecond
 }
 
 func (r *crowdRun) loop(ctx context.Context, take Take) {
@@ -181,6 +200,27 @@ func SemaphoreLibrary(permits int) Library {
 				return nil, err
 			}
 			return permit.Unlock, nil
+		}
+	}
+}
+
+// SharedLibrary is this library's shared lock. The first clients are writers, each with its own manager.
+// The others are readers, and use readerManagers managers in turn.
+func SharedLibrary(writers, readerManagers int) Library {
+	var managers []*redlock.Manager
+	clients := 0
+	return func(tb testing.TB, addrs []string, dial Dial) Take {
+		clients++
+		if clients <= writers {
+			return RedlockLibrary(tb, addrs, dial)
+		}
+		if len(managers) < readerManagers {
+			managers = append(managers, dialManager(tb, addrs, dial))
+		}
+		m := managers[(clients-writers-1)%readerManagers]
+		return func(ctx context.Context, resource string) (func(context.Context) error, error) {
+			lock, err := m.Lock(ctx, resource, redlock.WithShared())
+			return lock.Unlock, err
 		}
 	}
 }

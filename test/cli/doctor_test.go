@@ -108,7 +108,7 @@ func TestDoctor_Permissions(t *testing.T) {
 	}
 }
 
-// With the ACL of earlier versions, doctor names a grant that is sufficient for the queue.
+// With the ACL of earlier versions, doctor names a grant that is sufficient for the queue and for readers.
 func TestDoctor_QueueGrant(t *testing.T) {
 	b := newBed(t, 0)
 	s := b.add(servers.Options{})
@@ -117,7 +117,7 @@ func TestDoctor_QueueGrant(t *testing.T) {
 		require.NoError(t, s.Client.ACLSetUser(t.Context(), "locker", strings.Fields(rules)...).Err())
 	}
 	grant("on >" + password + " resetchannels &redlock:released:* ~redlock-doctor:* +@all -@sortedset")
-	_, rules, _ := strings.Cut(b.run("redlock doctor", 0, "not served in order"), "fix: grant ")
+	_, rules, _ := strings.Cut(b.run("redlock doctor", 0, "not served in order", "shared locks fail"), "fix: grant ")
 	rules, _, _ = strings.Cut(rules, "\n")
 	grant(rules)
 	b.doctor(0, counts{"permissions ok": 1})

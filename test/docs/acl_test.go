@@ -273,3 +273,17 @@ func TestACL_Cluster(t *testing.T) {
 		requireNoDenials(t, server)
 	}
 }
+
+// The documented additional permissions are sufficient for shared locks.
+func TestACL_Shared(t *testing.T) {
+	t.Parallel()
+	u := &user{t: t, server: servers.Start(t, servers.Default, servers.Options{Users: []string{additionalACL(t, "shared")}})}
+	require.NoError(t, u.try(func(ctx context.Context, m *redlock.Manager, resource string) error {
+		return m.Do(ctx, resource, func(ctx context.Context, lock *redlock.Lock) error {
+			state, err := m.Inspect(ctx, resource)
+			require.Equal(t, "Reading", state.Reading, 1)
+			return errors.Join(err, lock.Extend(ctx, 0))
+		}, redlock.WithShared())
+	}))
+	requireNoDenials(t, u.server, "client|setinfo")
+}

@@ -24,6 +24,7 @@ var behaviors = map[string]func(*testing.T, deployment){
 	"Waiting":        testWaiting,
 	"Order":          func(t *testing.T, d deployment) { testOrder(t, d) },
 	"PermitOrder":    func(t *testing.T, d deployment) { testOrder(t, d, redlock.WithPermits(1)) },
+	"Shared":         testShared,
 	"Renewal":        testRenewal,
 	"Fencing":        testFencing,
 	"Replicas":       testReplicas,

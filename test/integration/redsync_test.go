@@ -45,6 +45,23 @@ func TestRedsync_Excluded(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// To redsync, readers look like a holder.
+func TestRedsync_ExcludedByReaders(t *testing.T) {
+	t.Parallel()
+	q := shared(t, 3)
+	m, resource := q.manager(t, redlock.Config{}), newResource(t)
+	reader, mutex := acquire(t, m, resource, redlock.WithShared()), q.redsync(resource, time.Minute)
+	q.wantEverywhere(t, resource, "\x1ereaders")
+	if err := mutex.TryLockContext(t.Context()); !errors.As(err, new(*redsync.ErrTaken)) {
+		t.Errorf("redsync returned %v, want ErrTaken", err)
+	}
+	require.NoError(t, reader.Unlock(t.Context()))
+	q.wantFree(t, resource)
+	require.NoError(t, mutex.TryLockContext(t.Context()))
+	_, err := m.TryLock(t.Context(), resource, redlock.WithShared())
+	require.ErrorIs(t, err, redlock.ErrTaken)
+}
+
 // This library cannot acquire a lock that redsync holds.
 func TestRedsync_Excludes(t *testing.T) {
 	t.Parallel()

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 	"github.com/redlock-go/redlock/test/internal/versions"
 )
@@ -70,6 +72,32 @@ func TestRollout_NoStarvation(t *testing.T) {
 			for i, p := range all {
 				require.Equal(t, fmt.Sprint("the reply of process ", i), p.reply(), "served")
 			}
+		})
+	}
+}
+
+// Old processes are writers: they wait for the readers, and the readers for them.
+func TestRollout_Readers(t *testing.T) {
+	t.Parallel()
+	three, nodes := startNodes(t)
+	parsed, err := redlock.ParseNodes(nodes)
+	require.NoError(t, err)
+	for _, version := range versions.Since(versions.BeforeFences) {
+		t.Run(version[:7], func(t *testing.T) {
+			m, err := redlock.New(redlock.Config{Nodes: parsed, TTL: time.Hour, NodeTimeout: require.Deadline})
+			require.NoError(t, err)
+			defer m.Close(t.Context())
+			reader, err := m.TryLock(t.Context(), t.Name(), redlock.WithShared())
+			require.NoError(t, err)
+			awaitKey(t, three, t.Name(), 1)
+			old := start(t, program(t, version), t.Name(), nodes)
+			old.expect("try", "taken by \x1ereaders")
+			old.expect("wait", "waiting")
+			require.NoError(t, reader.Unlock(t.Context()))
+			token := old.token()
+			_, err = m.TryLock(t.Context(), t.Name(), redlock.WithShared())
+			require.ErrorIs(t, err, redlock.ErrTaken)
+			old.expect("unlock", token)
 		})
 	}
 }

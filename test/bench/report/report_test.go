@@ -41,8 +41,9 @@ func BenchmarkReport(b *testing.B) {
 	underStress(b, &speeds)
 	var handOffs map[string]time.Duration
 	b.Run("hand-off", func(b *testing.B) { handOffs = bench.HandOffs(b, slices.Sorted(maps.Keys(bench.Contenders))...) })
-	var contention, distant, deployments, recipes string
+	var contention, shared, distant, deployments, recipes string
 	b.Run("contention", func(b *testing.B) { contention = contentionSection(b) })
+	b.Run("shared", func(b *testing.B) { shared = sharedSection(b) })
 	b.Run("matrix", func(b *testing.B) { distant = matrixSection(b) })
 	b.Run("deployments", func(b *testing.B) { deployments = deploymentsSection(b) })
 	b.Run("recipes", func(b *testing.B) { recipes = recipesSection(b) })
@@ -50,7 +51,7 @@ func BenchmarkReport(b *testing.B) {
 	err := template.Must(template.New("").Parse(page)).Execute(&text, map[string]any{
 		"Cores": runtime.NumCPU(), "Processor": processor(), "Go": runtime.Version(),
 		"Summary": summary, "Speeds": speeds, "HandOffs": handOffs, "Renewed": renewed(b), "Matrix": distant,
-		"Deployments": deployments, "Recipes": recipes, "Contention": contention,
+		"Deployments": deployments, "Recipes": recipes, "Contention": contention, "Shared": shared,
 	})
 	readme, unread := os.ReadFile("../../../README.md")
 	if err := errors.Join(err, unread); err != nil || b.Failed() {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -45,10 +46,11 @@ func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Confi
 	if evalErr == nil {
 		note(tryQueue(ctx, m, timeout(n.config)), "waiters are not served in order", grantQueue(cfg.KeyPrefix))
 	}
+	note(exercise(ctx, m, redlock.WithShared()), "shared locks fail", grantReaders(cfg.KeyPrefix))
 	if len(problems) > 0 {
-		return verdict{status, strings.Join(problems, "; "), "grant " + strings.Join(grants, " ")}
+		return verdict{status, strings.Join(problems, "; "), "grant " + withoutRepeats(grants)}
 	}
-	return ok("locking, fencing, notifications and the queue of waiters work")
+	return ok("locking, fencing, shared locks, notifications and the queue of waiters work")
 }
 
 // checkGuard locks on n with the restart guard. A node that reports a quarantine has run the guard's script.
@@ -83,6 +85,22 @@ func describe(err error) string {
 
 func grantQueue(keyPrefix string) string {
 	return "~redlock:{*}:queue:" + keyPrefix + "* &redlock:turn:* +zadd +zrem +zrange +zrank +zscore +zcount"
+}
+
+// grantReaders includes the queue, in which a new reader looks for writers.
+func grantReaders(keyPrefix string) string {
+	return "~redlock:{*}:readers:" + keyPrefix + "* +time +eval " + grantQueue(keyPrefix)
+}
+
+// withoutRepeats joins lists of ACL rules.
+func withoutRepeats(grants []string) string {
+	var rules []string
+	for rule := range strings.FieldsSeq(strings.Join(grants, " ")) {
+		if !slices.Contains(rules, rule) {
+			rules = append(rules, rule)
+		}
+	}
+	return strings.Join(rules, " ")
 }
 
 // tryEval returns an error if the ACL denies EVAL, which cached scripts do not need.

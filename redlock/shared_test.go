@@ -1,0 +1,437 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+const readersMarker = "\x1ereaders"
+
+var asReader = redlock.WithShared()
+
+// readersKey returns the name of the set of readers of key, or "" if n has none.
+func readersKey(n *fakeredis.Node, key string) string {
+	for _, name := range n.Keys() {
+		if strings.HasSuffix(name, "}:readers:"+key) {
+			return name
+		}
+	}
+	return ""
+}
+
+// readerTTL reports whether n has a live entry for a reader, and how long that lasts.
+func readerTTL(n *fakeredis.Node, key, token string) (left time.Duration, present bool) {
+	score := strings.Fields(n.Do("ZSCORE", readersKey(n, key), token))
+	if len(score) < 2 {
+		return 0, false
+	}
+	now := strings.Fields(n.Do("TIME"))
+	expiry, _ := strconv.ParseInt(score[1], 10, 64)
+	seconds, _ := strconv.ParseInt(now[2], 10, 64)
+	micros, _ := strconv.ParseInt(now[4], 10, 64)
+	left = time.UnixMilli(expiry + 1).Sub(time.Unix(seconds, 1000*micros))
+	return left, left > 0
+}
+
+func (r *rig) requireNoKeys() {
+	r.t.Helper()
+	for _, n := range r.nodes {
+		if keys := n.Keys(); len(keys) > 0 {
+			r.t.Fatalf("keys = %q, want none", keys)
+		}
+	}
+}
+
+// Readers share a resource, exclude a writer until the last has released, and leave no key.
+func TestShared_Exclusion(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		other := r.newManager(redlock.Config{})
+		readers := []*redlock.Lock{r.mustLock(r.Manager, "a", asReader), r.mustLock(other, "a", asReader)}
+		for _, reader := range readers {
+			requirelock.Taken(t, other, "a")
+			requirelock.Held(t, reader)
+			r.mustUnlock(reader)
+		}
+		r.requireNoKeys()
+		r.mustLock(other, "a")
+		_, err := r.TryLock(t.Context(), "a", asReader)
+		require.ErrorIs(t, err, redlock.ErrTaken)
+	})
+}
+
+// The readers of one manager extend and release only their own entries, and Close releases the rest.
+func TestShared_OneManager(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		var all []*redlock.Lock
+		for range 6 {
+			all = append(all, r.mustLock(r.Manager, "a", asReader))
+		}
+		require.Equal(t, "len(Held)", len(r.Held()), 6)
+		r.mustExtend(all[0], time.Hour)
+		r.mustUnlock(all[1])
+		for i, want := range []time.Duration{time.Hour, 0, 10 * time.Second} {
+			left, _ := readerTTL(r.nodes[0], "a", all[i].Token())
+			require.Between(t, fmt.Sprint("TTL of reader ", i), left, want, want+time.Millisecond)
+		}
+		requirelock.Held(t, all[2])
+		require.NoError(t, r.Close(t.Context()))
+		r.requireNoKeys()
+	})
+}
+
+// The renewals of others do not keep a crashed reader alive.
+func TestShared_CrashedReader(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.mustLock(r.Manager, "a", asReader).Detach())
+		live := r.mustLock(r.Manager, "a", asReader, redlock.WithAutoRenew())
+		faketime.Advance(time.Minute)
+		state, err := r.Inspect(t.Context(), "a")
+		require.NoError(t, err)
+		require.Equal(t, "Reading", state.Reading, 1)
+		require.Equal(t, "entries", r.nodes[0].Do("ZCARD", readersKey(r.nodes[0], "a")), ":1\r\n")
+		r.mustUnlock(live)
+		r.requireNoKeys()
+	})
+}
+
+// A short TTL cuts neither another reader's long one nor the reader's own. The keys end with the last that remains.
+func TestShared_DifferentTTLs(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		long := r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Hour))
+		short := r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Second))
+		r.mustExtend(short, 2*time.Second)
+		require.NoError(t, long.Extend(t.Context(), time.Second))
+		faketime.Advance(time.Minute)
+		requirelock.Taken(t, r.Manager, "a")
+		requirelock.Held(t, long)
+		r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Second))
+		r.mustUnlock(long)
+		requirelock.Taken(t, r.Manager, "a")
+		faketime.Advance(time.Second + 2*time.Millisecond)
+		r.requireNoKeys()
+	})
+}
+
+// A reader that has lost either key is not revived, even by the marker of a later reader.
+func TestShared_Lost(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
+		"ForceUnlock": func(r *rig) {
+			require.NoError(r.t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a"))
+			r.requireNoKeys()
+		},
+		"marker": func(r *rig) { each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", "a") }) },
+		"readers": func(r *rig) {
+			each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", readersKey(n, "a")) })
+			r.mustUnlock(r.mustLock(r.Manager, "a", asReader))
+		},
+	}, func(t *testing.T, r *rig, remove func(*rig)) {
+		m := r.newManager(redlock.Config{})
+		during, after := r.mustLock(m, "a", asReader), r.mustLock(m, "a", asReader)
+		remove(r)
+		writer := r.mustLock(r.Manager, "a")
+		faketime.Advance(time.Second)
+		_, err := during.IsHeld(t.Context())
+		require.ErrorIs(t, err, redlock.ErrLost)
+		requirelock.Held(t, writer)
+		r.mustUnlock(writer)
+		next := r.mustLock(r.Manager, "a", asReader)
+		require.ErrorIs(t, after.Extend(t.Context(), 0), redlock.ErrLost)
+		requirelock.Held(t, next)
+	})
+}
+
+// Whoever creates the marker deletes the readers of the previous one.
+func TestShared_NewMarker(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		old := r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
+		each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", "a") })
+		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		r.mustLock(r.Manager, "a", asReader)
+		require.ErrorIs(t, old.Extend(t.Context(), 0), redlock.ErrLost)
+	})
+}
+
+// A reader whose entry has expired on the nodes is lost, although others keep the marker.
+func TestShared_EntryExpired(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Hour))
+		short := r.mustLock(r.Manager, "a", asReader)
+		r.net.AdvanceClocks(time.Minute)
+		require.ErrorIs(t, short.Extend(t.Context(), 0), redlock.ErrLost)
+	})
+}
+
+// ForceUnlock ends the manager's own readers at once.
+func TestShared_ForceUnlock(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		all := []*redlock.Lock{r.mustLock(r.Manager, "a", asReader), r.mustLock(r.Manager, "a", asReader)}
+		require.NoError(t, r.ForceUnlock(t.Context(), "a"))
+		each(all, func(l *redlock.Lock) { require.ErrorIs(t, l.Err(), redlock.ErrLost) })
+		r.requireNoKeys()
+	})
+}
+
+// A renewed reader is repaired, also while a writer waits, and so survives a rolling restart.
+func TestShared_Repair(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		reader := r.mustLock(r.Manager, "a", asReader, redlock.WithAutoRenew())
+		writer := enqueue(r, 1)[0]
+		for _, n := range r.nodes {
+			n.StartEmpty()
+			faketime.Advance(10 * time.Second)
+		}
+		requirelock.Held(t, reader)
+		r.requireKeys("a", 3)
+		handOver(r, reader, writer, rtt)
+	})
+}
+
+// A reader needs a majority, and one that misses it leaves no key.
+func TestShared_Minority(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setKeys(-1, -1)
+		_, err := r.TryLock(t.Context(), "a", asReader)
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		faketime.Advance(rtt)
+		r.requireExecuted("a", 3)
+		require.Equal(t, "keys on the free node", len(r.nodes[2].Keys()), 0)
+	})
+}
+
+// The restart guard keeps a reader from counting on a node that has restarted.
+func TestShared_Guard(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{RestartGuard: 10 * time.Second}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Admit(t.Context()))
+		r.mustExtend(r.mustLock(r.Manager, "b", asReader, redlock.WithTTL(time.Second)), 10*time.Second)
+		r.mustLock(r.Manager, "a")
+		r.nodes[0].FlushAll()
+		_, err := r.TryLock(t.Context(), "a", asReader)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		r.requireKeys("a", 0)
+	})
+}
+
+// Readers and writers are served in order. Consecutive readers enter together, and a new one waits for the writer.
+func TestShared_Order(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 5, rarePolling, holders, func(t *testing.T, r *rig, hold acquirer) {
+		r.setRoundTrip(rtt)
+		held := hold(r)
+		first, writer, last := enqueue(r, 10, asReader), enqueue(r, 1)[0], enqueue(r, 3, asReader)
+		enter := func(held *redlock.Lock, readers []queued) (all []*redlock.Lock) {
+			start := time.Now()
+			go func() { _ = held.Unlock(context.Background()) }()
+			for _, reader := range readers {
+				all = append(all, requireTurn(r, reader, 5*rtt-time.Since(start)))
+			}
+			return all
+		}
+		readers := enter(held, first)
+		_, err := r.TryLock(t.Context(), "a", asReader)
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		each(readers[1:], r.mustUnlock)
+		require.Equal(t, "early turns", len(writer.won)+len(last[0].won), 0)
+		enter(handOver(r, readers[0], writer, 3*rtt), last)
+	})
+}
+
+// The many readers of one manager enter together, ahead of a later writer.
+func TestShared_ManyCallers(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a")
+		var all []<-chan *redlock.Lock
+		for range 200 {
+			all = append(all, r.lockAsync(r.Manager, "a", asReader))
+		}
+		settleWaiters()
+		enqueue(r, 1)
+		start := time.Now()
+		r.mustUnlock(held)
+		each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
+		require.Between(t, "elapsed time", time.Since(start), 0, 5*rtt)
+	})
+}
+
+// The readers behind a writer enter when it gives up or fails.
+func TestShared_WriterGone(t *testing.T) {
+	t.Parallel()
+	type fate = func(queued) (limit time.Duration)
+	forEachCase(t, 3, rarePolling, map[string]fate{
+		"canceled": func(q queued) time.Duration { q.cancel(); return 5 * rtt },
+		"killed":   func(q queued) time.Duration { q.kill(); return maxStall },
+		"frozen":   func(q queued) time.Duration { q.freeze(); return maxStall },
+	}, func(_ *testing.T, r *rig, end fate) {
+		r.setRoundTrip(rtt)
+		r.mustLock(r.Manager, "a", asReader)
+		writer, readers := enqueue(r, 1)[0], enqueue(r, 3, asReader)
+		deadline := time.Now().Add(end(writer))
+		each(readers, func(reader queued) { requireTurn(r, reader, time.Until(deadline)) })
+		r.mustLock(r.Manager, "a", asReader)
+	})
+}
+
+// Overlapping readers do not starve a writer, nor writers the readers, and they never hold together.
+func TestShared_NoStarvation(t *testing.T) {
+	t.Parallel()
+	const hold = 20 * time.Millisecond
+	type crowd struct{ managers, readers, writers int }
+	forEachCase(t, 3, redlock.Config{}, map[string]crowd{
+		"readers": {9, 8, 1}, "writers": {5, 1, 4}, "readers of one manager": {1, 8, 1}, "writers of one manager": {1, 1, 4},
+	}, func(t *testing.T, r *rig, c crowd) {
+		r.setRoundTrip(rtt / 2)
+		for range c.managers - 1 {
+			r.newManager(redlock.Config{})
+		}
+		ctx := withTimeout(t, 2*time.Second)
+		var reading, writing, longest atomic.Int64
+		var loops sync.WaitGroup
+		for i := range c.readers + c.writers {
+			own, opts := &writing, []redlock.LockOption(nil)
+			if i < c.readers {
+				own, opts = &reading, append(opts, asReader)
+			}
+			loops.Go(func() {
+				for faketime.Sleep(time.Duration(i) * hold / 8); ctx.Err() == nil; {
+					start := time.Now()
+					lock, err := r.managers[i%c.managers].Lock(ctx, "a", opts...)
+					longest.Store(max(longest.Load(), int64(time.Since(start))))
+					if err != nil {
+						return
+					}
+					own.Add(1)
+					if writing.Load() > 1 || writing.Load() > 0 && reading.Load() > 0 {
+						t.Error("a writer holds the lock together with someone else")
+					}
+					faketime.Sleep(hold)
+					own.Add(-1)
+					_ = lock.Unlock(t.Context())
+				}
+			})
+		}
+		loops.Wait()
+		require.Between(t, "longest wait", time.Duration(longest.Load()), hold/2, time.Duration(2*c.writers+1)*hold)
+	})
+}
+
+// Once the writer has left, readers no longer use the queue, however many keep arriving.
+func TestShared_NoConvoy(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a")
+		ctx := withTimeout(t, 600*time.Millisecond)
+		c := &contest{r: r, hold: 5 * time.Millisecond}
+		for range 20 {
+			c.loop(ctx, r.Manager, asReader)
+			faketime.Advance(rtt / 3)
+		}
+		r.mustUnlock(held)
+		faketime.Advance(300 * time.Millisecond)
+		requests, turns := r.commandCount(), c.turns.Load()
+		c.loops.Wait()
+		require.Between(t, "requests per turn", float64(r.commandCount()-requests)/float64(c.turns.Load()-turns), 1.9, 2.1)
+	})
+}
+
+// IsLocked, Inspect and List report the readers, and no token.
+func TestShared_Inspect(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		want := []string{"first", "second"}
+		for i, owner := range want {
+			r.mustLock(r.newManager(redlock.Config{Owner: owner}), "a", asReader, redlock.WithTTL(time.Duration(i+1)*time.Minute))
+		}
+		locked, err := r.IsLocked(t.Context(), "a")
+		require.NoError(t, err)
+		state, err := r.Inspect(t.Context(), "a")
+		require.NoError(t, err)
+		if !locked || !state.Locked || !state.Shared || state.Token != "" || state.Reading != 2 ||
+			!slices.Equal(state.Readers, want) || !state.Nodes[0].Shared || state.Nodes[0].Token != "" {
+			t.Errorf("IsLocked = %t and Inspect = %+v, want the readers %q", locked, state, want)
+		}
+		require.Between(t, "Remaining", state.Remaining, 2*time.Minute, 2*time.Minute+time.Millisecond)
+		listing, err := r.List(t.Context(), "")
+		require.NoError(t, err)
+		if len(listing.Locks) != 1 || !listing.Locks[0].Shared || !slices.Equal(listing.Locks[0].Readers, want) {
+			t.Errorf("List = %+v, want one lock with the readers %q", listing, want)
+		}
+	})
+}
+
+// A reader is reported to the hooks like any lock.
+func TestShared_Hooks(t *testing.T) {
+	t.Parallel()
+	var events chan string
+	hook := func(name string) func(redlock.LockEvent) { return func(redlock.LockEvent) { events <- name } }
+	hooks := redlock.Hooks{Acquired: hook("acquired"), Renewed: hook("renewed"), Released: hook("released")}
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		events = make(chan string, 10)
+		require.NoError(t, r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
+			require.Equal(t, "event", <-events, "acquired")
+			require.Equal(t, "event", <-events, "renewed")
+			return nil
+		}, asReader))
+		require.Equal(t, "event", <-events, "released")
+	}, redlock.WithHooks(hooks))
+}
+
+// Acquiring a resource under its holder's context fails at once, in either mode.
+func TestShared_Nested(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		read := []redlock.LockOption{asReader}
+		for _, modes := range [][2][]redlock.LockOption{{read, read}, {read, nil}, {nil, read}} {
+			require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
+				_, err := r.TryLock(ctx, "a", modes[1]...)
+				require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
+				require.ErrorIs(t, r.Do(ctx, "a", noWork, modes[1]...), redlock.ErrAlreadyHeld)
+				return nil
+			}, modes[0]...))
+		}
+	})
+}
+
+// What has no meaning for a reader is refused.
+func TestShared_Invalid(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		for _, opt := range []redlock.LockOption{redlock.WithFence(), redlock.WithPermits(2), jobToken, redlock.WithNoExpiry()} {
+			requirelock.ConfigError(t, r.Do(t.Context(), "a", noWork, opt, asReader), "WithShared")
+		}
+		reader := r.mustLock(r.Manager, "a", asReader)
+		require.NoError(t, reader.Detach())
+		_, err := r.Resume(t.Context(), "a", reader.Token(), asReader)
+		requirelock.ConfigError(t, err, "WithShared")
+		_, err = r.Resume(t.Context(), "a", reader.Token())
+		requirelock.ConfigError(t, err, "token")
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
+		_, err = r.TryLock(t.Context(), "a", redlock.WithToken(readersMarker))
+		requirelock.ConfigError(t, err, "token")
+	})
+}

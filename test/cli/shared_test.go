@@ -1,0 +1,33 @@
+//go:build unix
+
+package cli_test
+
+import "testing"
+
+// Runs with -s hold a lock together and exclude the others. inspect, list and unlock show them.
+func TestRun_Shared(t *testing.T) {
+	b := newBed(t, 3)
+	var readers []*process
+	for _, flag := range []string{"-s", "--shared"} {
+		p := b.start(`redlock run --ttl 1h ` + flag + ` job -- sh -c 'echo ready; read line'`)
+		p.expect("ready")
+		readers = append(readers, p)
+	}
+	b.run("redlock run -n job true", 1)
+	b.run("redlock run -xsn job true", 0)
+	b.run("redlock inspect job", 0, `"job" is held by 2 readers`, "2 reading:", "1. ", "2. ")
+	b.run("redlock inspect --json job", 0, `"state": "held"`, `"readers": 2`, `"shared": true`)
+	b.run("redlock list", 0, "job", "held", "2 readers")
+	readers[0].send("\n")
+	readers[0].wait(0)
+	b.run("redlock unlock -y job", 0, "held by 1 reader")
+	b.requireKeys(0)
+	readers[1].send("\n")
+	readers[1].wait(0, "lost")
+
+	b.hold()
+	b.run("redlock run -sn job true", 1)
+	for _, flags := range []string{"--fence", "--every 1m", "--id x", "--once 1m"} {
+		b.run("redlock run -s "+flags+" job -- true", 64, "-s cannot be combined")
+	}
+}
