@@ -271,6 +271,8 @@ func (a *acquisition) explainFailure(ctx context.Context, v votes) error {
 			"key %q holds data that is not a lock (WRONGTYPE); choose another name or set KeyPrefix", a.key)
 	case v.majorityHas(func(r *node.Result) bool { return r.SameToken }):
 		outcome = ErrAlreadyHeld
+	case v.majorityHas(func(r *node.Result) bool { return r.Holds(node.WriterWaits) }):
+		outcome = errWriterWaits
 	case v.tally().rejected():
 		outcome = ErrTaken
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 // ForceUnlock releases resource, whoever holds it. It reads the tokens on all nodes and releases
-// exactly those, so it does not affect the next holder, except that it ends all readers. A holder in this manager ends with
-// [ErrLost] at once. A holder elsewhere keeps working until its next extension or renewal.
+// exactly those, so it does not affect the next holder, except that it ends all readers. A holder in
+// this manager ends with [ErrLost] at once. A holder elsewhere keeps working until its next extension or renewal.
 //
 // ForceUnlock returns nil if a majority of the nodes confirms that the resource is free, and
 // otherwise [ErrNoQuorum]. It does not delete a value that is not a string or has 1024 bytes or more.
@@ -42,7 +42,8 @@ func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, fail
 		timeout = timeout.atMost(timeout.straggler)
 	}
 	done := make(map[string]bool)
-	for i, found := range keys {
+	for _, i := range readersFirst(keys) {
+		found := keys[i]
 		if !found.Exists || found.Unreadable != nil || done[found.Token] {
 			continue
 		}
@@ -68,6 +69,20 @@ func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, fail
 		failures.addAll(r.votes())
 	}
 	return deleted
+}
+
+// readersFirst returns the indexes of keys, with the readers' marker before the tokens. All readers have
+// the same marker, so a later deletion would also hit those that were let in by the release of a token.
+func readersFirst(keys votes) []int {
+	var markers, others []int
+	for i, found := range keys {
+		if isReadersMarker(found) {
+			markers = append(markers, i)
+		} else {
+			others = append(others, i)
+		}
+	}
+	return append(markers, others...)
 }
 
 // dropReaders follows the deletion of the readers' marker, which has ended them all. It removes what is left.

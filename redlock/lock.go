@@ -178,7 +178,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 }
 
 // Detach ends the lock in this process but leaves it on the nodes, where it remains until it
-// expires or [Manager.Resume] takes it over. If the lock has already ended, Detach returns [Lock.Err].
+// expires or [Manager.Resume] takes it over. A reader cannot be resumed, so it only expires. If the
+// lock has already ended, Detach returns [Lock.Err].
 func (l *Lock) Detach() error {
 	start := time.Now()
 	if !l.Valid() || !l.m.end(l, errDetached) {

@@ -116,8 +116,8 @@ func WaitLimit(opts ...LockOption) (d time.Duration, given bool) {
 func WithAttempts(n int) LockOption { return lockOptionFunc(func(o *lockOptions) { o.attempts = n }) }
 
 // WithBackoff makes [Manager.Lock] wait up to pause(attempt) after each failed attempt, counting from 1.
-// The delay ends early when the lock is released or expires, or if it would hold up other waiters. While others are ahead in the queue,
-// the delays only measure the time that [WithAttempts] allows.
+// The delay ends early when the lock is released or expires, or if it would hold up other waiters. While
+// others are ahead in the queue, the delays only measure the time that [WithAttempts] allows.
 func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(pause != nil, "WithBackoff", "expected a function, got nil; omit the option for the default")

@@ -24,7 +24,7 @@ func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...Lo
 		o.check.that(o.token == "", "token", "Resume takes the token as an argument; remove WithToken")
 		o.check.that(!o.noExpiry, "WithNoExpiry", "not allowed with Resume, which reads the expiry from the nodes")
 		o.check.that(o.permits == 0, "WithPermits", "not allowed with Resume; give the resource of the permit")
-		o.check.that(!o.shared, "WithShared", "not allowed with Resume; acquire a new reader before you release the old one")
+		o.check.that(!o.shared, "WithShared", "not allowed with Resume, because a reader cannot be handed over")
 		o.check.add(checkToken(token))
 		_, generated := node.Owner(token)
 		o.token = token

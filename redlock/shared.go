@@ -14,22 +14,27 @@ import (
 // while a writer does, which is a lock without this option. Each reader has its own validity and renewal.
 //
 // Readers and writers are served in the order of their arrival, and consecutive readers enter together.
-// A new reader is refused while a writer waits, by [Manager.TryLock] too. A reader cannot become a
-// writer or the reverse, and must not acquire the resource again; see [ErrAlreadyHeld].
+// A new reader is refused while a writer waits, by [Manager.TryLock] too.
+//
+// A reader must not acquire the resource again, in either mode: it would wait for a writer that waits for
+// it. That is detected only under the holder's context; see [ErrAlreadyHeld].
 //
 // It cannot be combined with [WithFence], [WithPermits], [WithToken] or [WithNoExpiry], or passed to
-// [Manager.Resume]. All its results are equal, so that a function can look for it among its options.
+// [Manager.Resume].
 func WithShared() LockOption { return sharedOption{} }
 
+// All values of sharedOption are equal, so that the recipes can look for it among their options.
 type sharedOption struct{}
 
 func (sharedOption) lockOption(o *lockOptions) { o.shared = true }
+
+var errWriterWaits = &wrappedError{"taken: a writer is waiting", ErrTaken}
 
 // checkShared rejects the options that have no clear meaning for a reader.
 func (o *lockOptions) checkShared() {
 	const field = "WithShared"
 	o.check.that(!o.fence, field, "not allowed with WithFence, because concurrent readers have no order")
-	o.check.that(o.permits == 0, field, "not allowed with WithPermits, which limits the holders that readers do not")
+	o.check.that(o.permits == 0, field, "not allowed with WithPermits, because the number of readers has no limit")
 	o.check.that(o.token == "", field, "not allowed with WithToken, because each reader needs a token of its own")
 	o.check.that(!o.noExpiry, field, "not allowed with WithNoExpiry, because a crashed reader would block writers forever")
 }

@@ -208,6 +208,51 @@ func TestShared_Repair(t *testing.T) {
 	})
 }
 
+// Readers that keep trying in vain do not keep a writer from being repaired.
+func TestShared_WriterRepair(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(20 * time.Millisecond)
+		writer := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		other := r.newManager(redlock.Config{})
+		ctx, cancel := context.WithCancel(t.Context())
+		var readers sync.WaitGroup
+		defer readers.Wait()
+		defer cancel()
+		for i := range 12 {
+			readers.Go(func() {
+				for ctx.Err() == nil {
+					faketime.Sleep(time.Duration(i+1) * time.Millisecond)
+					_, _ = other.TryLock(ctx, "a", asReader)
+				}
+			})
+		}
+		faketime.Advance(100 * time.Millisecond)
+		r.nodes[2].FlushAll()
+		faketime.Advance(5 * time.Second)
+		require.Equal(t, "value on the flushed node", r.nodes[2].Get("a"), writer.Token())
+	})
+}
+
+// A forced release that also finds a marker does not end the readers that it lets in.
+func TestShared_ForceUnlockWriter(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{time.Millisecond, 3 * time.Millisecond, 20 * time.Millisecond} {
+		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+			r.setRoundTrip(rtt)
+			r.connect()
+			r.nodes[2].Set("a", readersMarker, time.Minute)
+			r.mustLock(r.newManager(redlock.Config{}), "a")
+			r.nodes[2].SetDelay(delay, delay)
+			reader, writer := enqueue(r, 1, asReader)[0], enqueue(r, 1)[0]
+			require.NoError(t, r.ForceUnlock(t.Context(), "a"))
+			faketime.Advance(100 * time.Millisecond)
+			require.Equal(t, "turns of the reader", len(reader.won), 1)
+			require.Equal(t, "turns of the writer", len(writer.won), 0)
+		})
+	}
+}
+
 // A reader needs a majority, and one that misses it leaves no key.
 func TestShared_Minority(t *testing.T) {
 	t.Parallel()
@@ -253,6 +298,7 @@ func TestShared_Order(t *testing.T) {
 		readers := enter(held, first)
 		_, err := r.TryLock(t.Context(), "a", asReader)
 		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.ErrorContains(t, err, "a writer is waiting")
 		each(readers[1:], r.mustUnlock)
 		require.Equal(t, "early turns", len(writer.won)+len(last[0].won), 0)
 		enter(handOver(r, readers[0], writer, 3*rtt), last)
@@ -275,6 +321,32 @@ func TestShared_ManyCallers(t *testing.T) {
 		r.mustUnlock(held)
 		each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
 		require.Between(t, "elapsed time", time.Since(start), 0, 5*rtt)
+	})
+}
+
+// Readers that a writer beats after their invitation enter together after it.
+func TestShared_InvitedTwice(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a")
+		first := r.lockAsync(r.Manager, "a", asReader)
+		settleWaiters()
+		distant := r.newProcess(redlock.Config{})
+		distant.setDistance(2 * rtt)
+		var all []<-chan *redlock.Lock
+		for range 100 {
+			all = append(all, r.lockAsync(distant.Manager, "a", asReader))
+		}
+		settleWaiters()
+		r.mustUnlock(held)
+		r.mustUnlock(require.Receive(t, "the first reader's lock", first))
+		writer := r.mustLock(r.Manager, "a")
+		faketime.Advance(20 * rtt)
+		start := time.Now()
+		r.mustUnlock(writer)
+		each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
+		require.Between(t, "elapsed time", time.Since(start), 0, 20*rtt)
 	})
 }
 
@@ -365,7 +437,8 @@ func TestShared_Inspect(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		want := []string{"first", "second"}
 		for i, owner := range want {
-			r.mustLock(r.newManager(redlock.Config{Owner: owner}), "a", asReader, redlock.WithTTL(time.Duration(i+1)*time.Minute))
+			ttl := redlock.WithTTL(time.Duration(i+1) * time.Minute)
+			r.mustLock(r.newManager(redlock.Config{Owner: owner}), "a", asReader, ttl)
 		}
 		locked, err := r.IsLocked(t.Context(), "a")
 		require.NoError(t, err)
@@ -421,7 +494,8 @@ func TestShared_Nested(t *testing.T) {
 func TestShared_Invalid(t *testing.T) {
 	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		for _, opt := range []redlock.LockOption{redlock.WithFence(), redlock.WithPermits(2), jobToken, redlock.WithNoExpiry()} {
+		invalid := []redlock.LockOption{redlock.WithFence(), redlock.WithPermits(2), jobToken, redlock.WithNoExpiry()}
+		for _, opt := range invalid {
 			requirelock.ConfigError(t, r.Do(t.Context(), "a", noWork, opt, asReader), "WithShared")
 		}
 		reader := r.mustLock(r.Manager, "a", asReader)

@@ -165,7 +165,8 @@ func (a *acquisition) tryKey(ctx context.Context, turn *wait.Turn) wait.Outcome 
 		return wait.Outcome{Verdict: wait.NoQuorum, Err: err}
 	}
 	v := a.last.votes()
-	return wait.Outcome{Verdict: wait.Taken, Err: err, Expiry: timeUntilFree(v), Unannounced: v.majorityHas(hasForeignToken)}
+	unannounced := v.majorityHas(hasForeignToken)
+	return wait.Outcome{Verdict: wait.Taken, Err: err, Expiry: timeUntilFree(v), Unannounced: unannounced}
 }
 
 // timeUntilFree returns when the key will have expired on a majority, according to a failed

@@ -63,6 +63,9 @@ func confirm(ctx context.Context, m *redlock.Manager, state redlock.State) error
 	if !isTerminal(os.Stdin) {
 		return errors.New("cannot ask for confirmation without a terminal; use --yes")
 	}
+	if state.Shared {
+		fmt.Fprint(os.Stderr, "This ends all readers. ")
+	}
 	fmt.Fprint(os.Stderr, "A live holder keeps working until its next renewal. Release the lock? [y/N] ")
 	answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
 	answer = strings.ToLower(strings.TrimSpace(answer))
@@ -73,11 +76,17 @@ func confirm(ctx context.Context, m *redlock.Manager, state redlock.State) error
 	if err != nil {
 		return managerError(err)
 	}
-	if current.Token != state.Token || current.Shared != state.Shared {
+	if current.Token != state.Token || current.Shared != state.Shared || hasNewReader(state, current) {
 		summary := newLockView(current).summary()
 		return withStatus(statusFailure, fmt.Errorf("not released, because the holder has changed: %s", summary))
 	}
 	return nil
+}
+
+// hasNewReader reports whether after has more readers than before, or one with another owner.
+func hasNewReader(before, after redlock.State) bool {
+	isNew := func(owner string) bool { return !slices.Contains(before.Readers, owner) }
+	return after.Reading > before.Reading || slices.ContainsFunc(after.Readers, isNew)
 }
 
 type unlockResult struct {

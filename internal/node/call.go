@@ -66,6 +66,9 @@ func (c *command) Done(r *link.Result) (plausible bool) {
 	default:
 		result = decode(c.kind, &r.Reply)
 	}
+	if result == takenByReaders {
+		c.node.postLocked(holdOffReaders(c.Op.key))
+	}
 	foundOwnToken := c.kind.creates() && (result.SameToken || result.Holds(c.Op.token))
 	if foundOwnToken && !c.Op.entry.Token.Given() { // only a repeated command can find a fresh token
 		result = implausible

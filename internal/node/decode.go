@@ -38,6 +38,10 @@ func decode(kind opKind, r *link.Reply) *Result {
 			return no
 		}
 		return decodeKey(Yes, r)
+	case opRepair:
+		if r.IsInteger(2) {
+			return takenByReaders
+		}
 	case opRelease:
 		if r.Kind == link.KindInteger && r.N > 1 {
 			return &Result{Vote: Yes, Subscribers: int(r.N - 1)}

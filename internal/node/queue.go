@@ -22,7 +22,7 @@ type Queue struct {
 // redlock:{*}:queue:* covers that name, and the incompatible queue of wire version 2678721f.
 const queueInfix = ":{2}:queue:"
 
-// InviteReaders, as the only invitation, goes to all readers up to the next writer.
+// InviteReaders goes to all readers up to the next writer, if it is the only invitation.
 const InviteReaders = "readers"
 
 func (q Queue) name() string { return "redlock:" + q.tag() + queueInfix + q.Key }

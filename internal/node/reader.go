@@ -22,6 +22,14 @@ func Arrive(op Op) Op {
 	return op
 }
 
+// takenByReaders is the result of a writer's repair on a node whose key has the marker.
+var takenByReaders = &Result{Vote: No}
+
+// holdOffReaders makes a node refuse new readers for the length of a lease in the queue, as if a writer waited.
+// Readers cannot win while the writer is valid, but their overlapping attempts could keep the marker on the node
+// forever, and prevent its repair. Nobody listens for this waiter, so real ones remove it.
+func holdOffReaders(key string) Op { return Queue{Key: key}.Join("0000000000000000.0@repair", 1) }
+
 // Readers lists the readers of key. The reply is that of [Waiters].
 func Readers(key string) Op { return keyOp(opReaders, key, "") }
 

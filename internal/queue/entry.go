@@ -223,8 +223,9 @@ func (e *Entry) notifyLocked() {
 	}
 }
 
+// inviteLocked ignores the copies of an invitation from other nodes. Those of readers are all alike, so each counts.
 func (e *Entry) inviteLocked(invitation string) {
-	if invitation != e.invitation && e.status.Invitation == "" {
+	if (invitation != e.invitation || e.queue.id.Shared) && e.status.Invitation == "" {
 		e.invitation = invitation
 		e.status.Invitation = invitation
 		e.signal()

@@ -132,7 +132,8 @@ func TestEntry_Ticket(t *testing.T) {
 		}
 		second := join(t, servers, ID{Key: "a"})
 		want := servers.Nodes[0].Do("ZSCORE", key, second.id)
-		require.Equal(t, "the ticket is 21 or 31", strings.HasSuffix(want, "21\r\n") || strings.HasSuffix(want, "31\r\n"), true)
+		isExpected := strings.HasSuffix(want, "21\r\n") || strings.HasSuffix(want, "31\r\n")
+		require.Equal(t, "the ticket is 21 or 31", isExpected, true)
 		for _, n := range servers.Nodes {
 			require.Equal(t, "ticket", n.Do("ZSCORE", key, second.id), want)
 		}
@@ -141,7 +142,8 @@ func TestEntry_Ticket(t *testing.T) {
 
 // Frozen waiters lose their places with their leases, even if the servers' clocks are set back.
 func TestEntry_Frozen(t *testing.T) {
-	for step, limit := range map[time.Duration]time.Duration{0: 1400 * time.Millisecond, -time.Hour: 2600 * time.Millisecond} {
+	limits := map[time.Duration]time.Duration{0: 1400 * time.Millisecond, -time.Hour: 2600 * time.Millisecond}
+	for step, limit := range limits {
 		withWaiters(t, 4, func(t *testing.T, servers *fakenode.Servers, all []*waiter) {
 			faketime.Advance(5 * time.Second)
 			require.Equal(t, "status", all[2].news(), isBehind)

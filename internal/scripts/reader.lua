@@ -16,8 +16,8 @@
 --   release  removes the entry, and the keys with the last one; returns as release.lua does
 --   list     returns the number of readers, and then the tokens of as many as fit into 24 kB
 -- ARGV[2] the token
--- ARGV[3] the TTL in milliseconds; for release, ARGV[2] of release.lua
--- ARGV[4], ARGV[5] the restart guard in milliseconds and the key prefix; for release, ARGV[3] of release.lua
+-- ARGV[3] the TTL in milliseconds; for release, the scope of the channel, or empty for no message
+-- ARGV[4], ARGV[5] the restart guard in milliseconds and the key prefix; for release, ARGV[4] may be SPUBLISH
 local key, readers, action, token = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 local marker = '\30readers'
 local time = redis.call('TIME')
@@ -98,6 +98,7 @@ elseif action == 'arrive' then
   end
 end
 
+-- DEL only if there is a set: after any write, a script could add a reader although memory is full.
 if not value and redis.call('ZCOUNT', readers, 0, '+inf') > 0 then
   redis.call('DEL', readers) -- its members have lost the lock, and a writer may have had it since
 end

@@ -6,10 +6,10 @@
 -- ARGV[2] the TTL in milliseconds
 -- ARGV[3] the value: the token, and the fencing token if the lock has one
 -- ARGV[4], ARGV[5] the restart guard in milliseconds and the key prefix; only with a guard
--- Returns 1 if the key now holds the value, 0 if it belongs to someone else.
+-- Returns 1 if the key now holds the value, 2 if it has the marker of readers, and 0 if it belongs to someone else.
 local value = redis.call('GET', KEYS[1])
 if value and value ~= ARGV[1] and string.sub(value, 1, #ARGV[1] + 1) ~= ARGV[1] .. '\31' then
-  return 0
+  return value == '\30readers' and 2 or 0
 end
 local rejected = guard_error(KEYS[2], ARGV[2], ARGV[4], ARGV[5])
 if rejected then

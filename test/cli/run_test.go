@@ -166,7 +166,7 @@ func TestRun_Arguments(t *testing.T) {
 	b.run("redlock run --once 1h once no-such-program", 69)
 	b.run("redlock run --once 1h once echo ran", 0, "ran")
 	for args, message := range map[string]string{
-		"-s job true": "exclusive", "-xu job true": "redlock unlock", "-n 9": "file descriptor",
+		"-xu job true": "redlock unlock", "-n 9": "file descriptor",
 		"job -n true": "must precede NAME", "job -c true -- true": "exactly one", "job": "NAME COMMAND",
 	} {
 		b.run("redlock run "+args, 64, message)

@@ -31,3 +31,15 @@ func TestRun_Shared(t *testing.T) {
 		b.run("redlock run -s "+flags+" job -- true", 64, "-s cannot be combined")
 	}
 }
+
+// Unlock does not end a reader that has entered since the user was asked.
+func TestUnlock_NewReader(t *testing.T) {
+	b := newBed(t, 1)
+	read := func() { b.start(`redlock run -s job -- sh -c 'echo ready; read line'`).expect("ready") }
+	read()
+	p := b.startOnTerminal("redlock unlock job")
+	p.expect("ends all readers")
+	read()
+	p.send("y\n")
+	p.wait(1, "the holder has changed")
+}

@@ -277,7 +277,8 @@ func TestACL_Cluster(t *testing.T) {
 // The documented additional permissions are sufficient for shared locks.
 func TestACL_Shared(t *testing.T) {
 	t.Parallel()
-	u := &user{t: t, server: servers.Start(t, servers.Default, servers.Options{Users: []string{additionalACL(t, "shared")}})}
+	options := servers.Options{Users: []string{additionalACL(t, "shared")}}
+	u := &user{t: t, server: servers.Start(t, servers.Default, options)}
 	require.NoError(t, u.try(func(ctx context.Context, m *redlock.Manager, resource string) error {
 		return m.Do(ctx, resource, func(ctx context.Context, lock *redlock.Lock) error {
 			state, err := m.Inspect(ctx, resource)

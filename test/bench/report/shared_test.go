@@ -23,7 +23,10 @@ func sharedSection(b *testing.B) string {
 		for _, c := range []struct {
 			readers int
 			hold    time.Duration
-		}{{10, 20 * time.Millisecond}, {32, 20 * time.Millisecond}, {100, 50 * time.Millisecond}, {1000, 300 * time.Millisecond}} {
+		}{
+			{10, 20 * time.Millisecond}, {32, 20 * time.Millisecond},
+			{100, 50 * time.Millisecond}, {1000, 300 * time.Millisecond},
+		} {
 			name := fmt.Sprint(nodes, " | ", c.readers, " | ", c.hold)
 			for writers := range 2 {
 				b.Run(fmt.Sprint(name, " | ", writers), func(b *testing.B) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -48,7 +47,7 @@ func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Confi
 	}
 	note(exercise(ctx, m, redlock.WithShared()), "shared locks fail", grantReaders(cfg.KeyPrefix))
 	if len(problems) > 0 {
-		return verdict{status, strings.Join(problems, "; "), "grant " + withoutRepeats(grants)}
+		return verdict{status, strings.Join(problems, "; "), "grant " + strings.Join(grants, " ")}
 	}
 	return ok("locking, fencing, shared locks, notifications and the queue of waiters work")
 }
@@ -87,21 +86,7 @@ func grantQueue(keyPrefix string) string {
 	return "~redlock:{*}:queue:" + keyPrefix + "* &redlock:turn:* +zadd +zrem +zrange +zrank +zscore +zcount"
 }
 
-// grantReaders includes the queue, in which a new reader looks for writers.
-func grantReaders(keyPrefix string) string {
-	return "~redlock:{*}:readers:" + keyPrefix + "* +time +eval " + grantQueue(keyPrefix)
-}
-
-// withoutRepeats joins lists of ACL rules.
-func withoutRepeats(grants []string) string {
-	var rules []string
-	for rule := range strings.FieldsSeq(strings.Join(grants, " ")) {
-		if !slices.Contains(rules, rule) {
-			rules = append(rules, rule)
-		}
-	}
-	return strings.Join(rules, " ")
-}
+func grantReaders(keyPrefix string) string { return "~redlock:{*}:readers:" + keyPrefix + "* +time" }
 
 // tryEval returns an error if the ACL denies EVAL, which cached scripts do not need.
 func tryEval(ctx context.Context, m *redlock.Manager) error {

@@ -112,7 +112,7 @@ func (c *crowd) loop(ctx context.Context, m *redlock.Manager) {
 			continue
 		}
 		c.noteAcquisition(before)
-		time.Sleep(*hold) //nolint:forbidigo // it is the work
+		time.Sleep(*hold)
 		_ = lock.Unlock(context.Background())
 	}
 }
