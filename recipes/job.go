@@ -20,6 +20,10 @@ const (
 // keyRetention is the default without a period. It outlasts a month, which is a common key.
 const keyRetention = 35 * 24 * time.Hour
 
+// maxEarly limits how long before its period a trigger of Run may come. Cron lines are a minute apart, so none
+// that is on time moves to another period.
+const maxEarly = 5 * time.Second
+
 const (
 	// minJobWait lets a caller with the same run set its mark, so that it is not taken for an earlier run.
 	minJobWait = time.Second
@@ -32,9 +36,9 @@ const (
 // a ticker or a message.
 //
 // Each run has an identity: a period of the clock ([Job.Run]), a scheduled time ([Job.RunAt]) or a
-// key ([Job.RunKey]). An identity runs once, however late and often it is triggered, and runs never
-// overlap. A run that fails or crashes is not repeated. To run the job by hand, give it a new key or
-// call [redlock.Manager.Do] for Name; neither affects the schedule.
+// key ([Job.RunKey]). An identity runs once, however often it is triggered, and runs never overlap.
+// A run that fails or crashes is not repeated, unless fn returns [ErrNotStarted]. To run the job by hand,
+// give it a new key or call [redlock.Manager.Do] for Name; neither affects the schedule.
 //
 // The methods call fn under a renewed lock on Name, as [redlock.Manager.Do] does. They return:
 //
@@ -69,14 +73,15 @@ type Job struct {
 	MarkManager *redlock.Manager
 }
 
-// Run runs the job for the current period, by this machine's clock.
+// Run runs the job for the current period, by this machine's clock. A call in the last tenth of a period,
+// and in its last five seconds at most, is an early trigger of the next one.
 func (j Job) Run(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
 	if j.Period == 0 {
 		return false, invalid("Period", "expected a positive duration; without a period, use RunAt or RunKey")
 	}
-	return j.RunAt(ctx, time.Now(), fn, opts...)
+	return j.RunAt(ctx, time.Now().Add(min(j.Period/10, maxEarly)), fn, opts...)
 }
 
 // RunAt runs the job for the time at which it was scheduled, or for the period that contains it if
@@ -154,12 +159,15 @@ func (j Job) run(
 	err = t.fire(ctx, opts)
 	switch {
 	case t.ran:
-		return true, err
+		return !errors.Is(err, ErrNotStarted), err
 	case t.ranElsewhere:
 		return false, nil
+	case t.marker.foreign:
+		return false, fmt.Errorf("recipes: the run has probably started elsewhere, "+
+			"but too few nodes confirm its mark %q: %w", t.marker.resource, err)
 	case t.marker.inDoubt:
-		return false, fmt.Errorf("recipes: the run has not started, but may be marked; to repeat it, release %q: %w",
-			t.marker.resource, err)
+		return false, fmt.Errorf("recipes: the run has not started here, but may be marked; "+
+			"if it has not run elsewhere either, release %q: %w", t.marker.resource, err)
 	}
 	return false, err
 }
@@ -172,7 +180,7 @@ type trigger struct {
 	markTTL func() (time.Duration, error)
 	fn      func(context.Context, *redlock.Lock) error
 
-	ran, ranElsewhere bool
+	ran, ranElsewhere bool // ran means that fn was called
 }
 
 // fire makes attempts until the run has started, here or elsewhere, or the wait is over.
@@ -270,5 +278,5 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock) error {
 	}
 	t.ran = true
 	defer t.marker.settle(ctx)
-	return t.fn(ctx, lock)
+	return t.marker.run(ctx, mark, func() error { return t.fn(ctx, lock) })
 }

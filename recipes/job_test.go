@@ -361,3 +361,32 @@ func TestJob_CustomRetention(t *testing.T) {
 		wantStart(t, true)(j.RunKey(t.Context(), "key", work(0)))
 	})
 }
+
+// Triggers that are alternately a little early and a little late each have their own run.
+func TestJob_EarlyTrigger(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		j := periodic(time.Minute, n.manager())
+		start := time.Now().Truncate(time.Minute)
+		for i := 1; i <= 8; i++ {
+			offset := []time.Duration{-10 * time.Millisecond, 10 * time.Millisecond, -4 * time.Second, 50 * time.Second}[i%4]
+			faketime.Sleep(time.Until(start.Add(time.Duration(i)*time.Minute + offset)))
+			wantStart(t, true)(j.Run(t.Context(), work(0)))
+			wantStart(t, false)(j.RunAt(t.Context(), start.Add(time.Duration(i)*time.Minute), fail))
+		}
+	})
+}
+
+// A function that reports ErrNotStarted leaves the run to a later trigger.
+func TestJob_NotStarted(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		type runner = func(context.Context, job, ...redlock.LockOption) (bool, error)
+		once := recipes.Once{Manager: n.manager(), Name: "once", Period: day}
+		for _, run := range []runner{periodic(day, n.manager()).Run, once.Do} {
+			ran, err := run(t.Context(), func(context.Context, *redlock.Lock) error { return recipes.ErrNotStarted })
+			require.Equal(t, "ran", ran, false)
+			require.ErrorIs(t, err, recipes.ErrNotStarted)
+			wantStart(t, true)(run(t.Context(), work(0)))
+			wantStart(t, false)(run(t.Context(), fail))
+		}
+	})
+}

@@ -9,9 +9,6 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// unmarkTimeout limits how long a failed call looks for its mark in an outage.
-const unmarkTimeout = time.Second
-
 // Once runs a job on one of several machines that all trigger it at about the same time in each period.
 // Prefer [Job], which also copes with late, staggered and manual triggers. Once reads no clock.
 //
@@ -33,7 +30,7 @@ type Once struct {
 // Do calls fn under a renewed lock, as [redlock.Manager.Do] does, and reports whether it did. It
 // returns false and nil if another caller has this period, or if the previous run is still in progress.
 //
-// If fn fails or the process crashes, the period is not repeated; retry inside fn if necessary. If
+// If fn fails or the process crashes, the period is not repeated, unless fn returns [ErrNotStarted]. If
 // the previous run still has the lock, it may have crashed, so Do waits for up to one and a half
 // TTLs, and for half the period at most. [redlock.WithWait] replaces that time. It also makes Do
 // wait through an outage, for a third of the period at most, after which another caller's mark may be gone.
@@ -84,12 +81,12 @@ func (o Once) Run(
 	if !ran && isContended(err) {
 		return false, cmp.Or(ctx.Err(), blocked(o.Name))
 	}
-	return ran, err
+	return ran && !errors.Is(err, ErrNotStarted), err
 }
 
 // mark marks the period. It retries through an outage until the deadline.
 func (o Once) mark(ctx context.Context, deadline time.Time) (*redlock.Lock, error) {
-	k := marker{m: cmp.Or(o.MarkManager, o.Manager), resource: o.Name + ":period"}
+	k := o.marker()
 	ttl := o.Period - o.Period/3
 	mark, err := k.acquire(ctx, ttl)
 	for !isContended(err) && isOutage(err) && pause(ctx, min(retryDelay, time.Until(deadline))) &&
@@ -108,7 +105,7 @@ func (o Once) mark(ctx context.Context, deadline time.Time) (*redlock.Lock, erro
 
 // removeLongerMark releases a mark that lasts longer than ttl, and reports whether it has found one.
 // The release compares the token, so it spares the mark of a caller that has done the same.
-func removeLongerMark(ctx context.Context, k marker, ttl time.Duration) (found bool) {
+func removeLongerMark(ctx context.Context, k *marker, ttl time.Duration) (found bool) {
 	state, err := k.m.Inspect(ctx, k.resource)
 	if err != nil || state.Remaining <= ttl+ttl/10 {
 		return false
@@ -128,7 +125,7 @@ func (o Once) run(
 	job := func(ctx context.Context, lock *redlock.Lock) error {
 		_ = mark.Detach()
 		ran = true
-		return fn(ctx, lock)
+		return o.marker().run(ctx, mark, func() error { return fn(ctx, lock) })
 	}
 	err = runLock.do(ctx, 0, job)
 	if ran {
@@ -149,16 +146,11 @@ func (o Once) run(
 	}
 	stillRunning := isContended(err) && ctx.Err() == nil
 	if !ran && !stillRunning {
-		o.unmark(ctx, mark)
+		_ = o.marker().remove(ctx, mark) // on failure, it expires
 	}
 	return ran, err
 }
 
-// unmark releases a detached mark, even if ctx is done. On failure, the mark expires.
-func (o Once) unmark(ctx context.Context, detached *redlock.Lock) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unmarkTimeout)
-	defer cancel()
-	if mark, err := cmp.Or(o.MarkManager, o.Manager).Resume(ctx, detached.Resource(), detached.Token()); err == nil {
-		_ = mark.Unlock(ctx)
-	}
+func (o Once) marker() *marker {
+	return &marker{m: cmp.Or(o.MarkManager, o.Manager), resource: o.Name + ":period"}
 }

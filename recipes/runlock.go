@@ -97,28 +97,3 @@ func pause(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
-
-// A marker sets the mark of a run: a lock that is left to expire.
-type marker struct {
-	m        *redlock.Manager
-	resource string
-	inDoubt  bool // an attempt has failed, and its keys must not be taken for somebody else's mark
-}
-
-func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock, error) {
-	var wait time.Duration
-	if k.inDoubt {
-		wait = min(cleanupWait, ttl/4)
-	}
-	mark, err := k.m.Lock(ctx, k.resource, redlock.WithTTL(ttl), redlock.WithWait(wait), unlimitedAttempts)
-	if fatal, _ := classify(err); err != nil && !fatal && !errors.Is(err, redlock.ErrTaken) {
-		k.inDoubt = true
-	}
-	return mark, err
-}
-
-// settle gives the mark time to reach the slower nodes, in case the process exits next. A mark on a
-// bare majority would not survive the loss of one node's data.
-func (k *marker) settle(ctx context.Context) {
-	_, _ = k.m.Inspect(ctx, k.resource) // it follows the acquire, and waits briefly for all nodes
-}

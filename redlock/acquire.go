@@ -175,7 +175,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 	m, o := a.m, &a.opts
 	var token node.Token
 	if o.token == "" {
-		token = node.NewToken(&m.cfg.Owner)
+		token = node.NewToken(m.cfg.ownerWith(o.note))
 	} else {
 		token = node.GivenToken(o.token)
 	}

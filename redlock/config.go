@@ -17,6 +17,7 @@ import (
 const (
 	maxResource = 1024 // bytes
 	maxOwner    = 256  // bytes
+	maxNote     = 64   // bytes
 	maxPermits  = 1024
 )
 
@@ -121,6 +122,16 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.TTL, err = c.usableTTL(c.TTL)
 	return c, cmp.Or(check.err, err, c.checkInterval(c.TTL))
+}
+
+// ownerWith returns the label for the token of a lock with the given [WithOwnerNote]. It is shared if there is none.
+func (c *Config) ownerWith(note string) *string {
+	if note == "" {
+		return &c.Owner
+	}
+	suffix := " (" + note + ")"
+	label := strings.ToValidUTF8(c.Owner[:min(len(c.Owner), maxOwner-len(suffix))], "") + suffix
+	return &label
 }
 
 // key returns the Redis key for resource.

@@ -131,3 +131,18 @@ func TestInspect_Free(t *testing.T) {
 		require.Equal(t, "len(Nodes)", len(state.Nodes), 3)
 	})
 }
+
+// A note follows the owner, which is shortened if necessary, so that List accepts the label.
+func TestInspect_OwnerNote(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{Owner: strings.Repeat("é", 128)}, func(t *testing.T, r *rig) {
+		r.mustLock(r.Manager, "a", redlock.WithOwnerNote("mark"))
+		listing, err := r.List(t.Context(), "")
+		require.NoError(t, err)
+		require.Equal(t, "Owner", listing.Locks[0].Owner, strings.Repeat("é", 124)+" (mark)")
+		for _, note := range []string{"", "a\n", strings.Repeat("a", 65)} {
+			_, err := r.TryLock(t.Context(), "b", redlock.WithOwnerNote(note))
+			require.Equal(t, "Field", require.ErrorAs[*redlock.ConfigError](t, err).Field, "WithOwnerNote")
+		}
+	})
+}

@@ -62,16 +62,10 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 }
 
 // List reports the locks whose name starts with prefix, which is literal and may be empty. It scans all
-// keys in batches, so its duration grows with their number. A lock that is acquired meanwhile may be missing.
+// keys, so it is meant for operators rather than for each request. A lock that is acquired meanwhile may be missing.
 //
-// A lock from [WithToken] or from another library looks like any other string. List reports it, without an
-// owner, if it has waiters, or if [Config.KeyPrefix] is set and a server has at most 1,000 such strings
-// with the prefix. Otherwise it counts in [Listing.Skipped].
-//
-// The application's data can have the form of a generated token, too: 32 hexadecimal digits, "@" and a label.
-// List therefore reports the label as Owner only if it has the default form host:pid or is the Owner of m, if the
-// value has a fencing token or is on several nodes, or if it expires and m has one node. [Manager.Inspect]
-// reports it in any case.
+// List avoids showing the application's data, so it may only count a lock from [WithToken] or from another
+// library in [Listing.Skipped]; [Manager.ListAll] reports those too. The rules are in docs/operations.md.
 //
 // The nodes that fail are in [Listing.Failed]. If the others are no majority, List returns what it has
 // found together with [ErrNoQuorum].
@@ -257,8 +251,8 @@ func (l *lister) describe(resource string, keys votes) ListedLock {
 	return lock
 }
 
-// isDefaultOwner matches a host name and a process ID.
-var isDefaultOwner = regexp.MustCompile(`^[\w.-]+:[1-9]\d{0,9}$`).MatchString
+// isDefaultOwner matches a host name, a process ID and an optional note.
+var isDefaultOwner = regexp.MustCompile(`^[\w.-]+:[1-9]\d{0,9}( \(.+\))?$`).MatchString
 
 // longestLived returns the yes vote whose key expires last. There must be one.
 func longestLived(holders votes) (longest *node.Result) {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/settings"
@@ -54,6 +56,17 @@ func WithMaxHold(d time.Duration) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(d > 0, "WithMaxHold", "expected a positive duration, got %v; omit the option for no limit", d)
 		o.maxHold = d
+	})
+}
+
+// WithOwnerNote appends " (note)" to [Config.Owner] for this lock, so that [Manager.Inspect] and [Manager.List]
+// show what it is for. A note has 1 to 64 bytes and no control characters. It has no effect with [WithToken].
+func WithOwnerNote(note string) LockOption {
+	return lockOptionFunc(func(o *lockOptions) {
+		o.check.that(note != "" && len(note) <= maxNote, "WithOwnerNote",
+			"expected 1 to %d bytes, got %d", maxNote, len(note))
+		o.check.that(!strings.ContainsFunc(note, unicode.IsControl), "WithOwnerNote", "must not contain control characters")
+		o.note = note
 	})
 }
 
@@ -168,7 +181,8 @@ type lockOptions struct {
 	ttl                time.Duration
 	maxHold            time.Duration // 0 for no limit
 	token              string        // empty for a random token per attempt
-	attempts           int           // 0 for no limit
+	note               string
+	attempts           int // 0 for no limit
 	backoff            func(attempt int) time.Duration
 	carry              any
 	wait               time.Duration // 0 for no limit

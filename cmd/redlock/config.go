@@ -61,8 +61,8 @@ func checkExplicit(nodes []redlock.Node) error {
 }
 
 // withManager calls fn with a manager, and then closes it.
-func withManager(cfg redlock.Config, fn func(*redlock.Manager) error) error {
-	m, err := redlock.New(cfg)
+func withManager(cfg redlock.Config, fn func(*redlock.Manager) error, opts ...redlock.Option) error {
+	m, err := redlock.New(cfg, opts...)
 	if err != nil {
 		return managerError(err)
 	}

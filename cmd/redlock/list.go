@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -16,6 +19,7 @@ func newListCommand(source *configSource) *cobra.Command {
 	cmd := &cobra.Command{Use: "list [PREFIX]", Short: "List the locks and their holders", Args: cobra.MaximumNArgs(1)}
 	asJSON := cmd.Flags().Bool("json", false, "print the result as JSON")
 	all := cmd.Flags().BoolP("all", "a", false, "also list, by name, other strings that may be locks")
+	marks := cmd.Flags().Bool("marks", false, "also list the marks that record the runs of scheduled jobs")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := source.load()
 		if err != nil {
@@ -30,7 +34,7 @@ func newListCommand(source *configSource) *cobra.Command {
 			if err != nil && len(listing.Failed) == 0 {
 				return managerError(err)
 			}
-			view := newListView(listing, len(cfg.Nodes))
+			view := newListView(listing, len(cfg.Nodes), *marks)
 			view.Complete = err == nil
 			printErr := printResult(view, *asJSON)
 			if !*asJSON {
@@ -50,6 +54,7 @@ type listView struct {
 	Locks    []listedLock `json:"locks"`
 	Complete bool         `json:"complete"` // a majority was read, so no held lock has been overlooked
 	Skipped  int          `json:"skipped"`
+	Marks    int          `json:"hidden_marks"`
 	Nodes    int          `json:"total_nodes"`
 	Failed   []nodeView   `json:"failed_nodes,omitempty"`
 }
@@ -71,7 +76,7 @@ type listedHolder struct {
 	Fence       uint64 `json:"fence,omitempty,string"`
 }
 
-func newListView(listing redlock.Listing, nodes int) listView {
+func newListView(listing redlock.Listing, nodes int, showMarks bool) listView {
 	v := listView{Locks: []listedLock{}, Skipped: listing.Skipped, Nodes: nodes}
 	for _, failure := range listing.Failed {
 		v.Failed = append(v.Failed, nodeView{Node: failure.Node, Error: failure.Err.Error()})
@@ -83,6 +88,13 @@ func newListView(listing redlock.Listing, nodes int) listView {
 		} else if l.Nodes+len(v.Failed) > nodes/2 {
 			lock.State = stateUnknown
 		}
+		if isMark(l) {
+			lock.State = stateMark
+			if !showMarks {
+				v.Marks++
+				continue
+			}
+		}
 		lock.Shared = newReaders(l.Shared, l.Reading, l.Readers, l.Remaining)
 		if l.Nodes > 0 {
 			lock.Holder = &listedHolder{Owner: l.Owner, RemainingMS: max(l.Remaining.Milliseconds(), -1), Fence: l.Fence}
@@ -90,6 +102,14 @@ func newListView(listing redlock.Listing, nodes int) listView {
 		v.Locks = append(v.Locks, lock)
 	}
 	return v
+}
+
+// hasMarkName matches the marks that have no note: those of earlier versions for a time, and those of gocronredlock.
+var hasMarkName = regexp.MustCompile(`:run:\d{4}-\d\d-\d\dT[\d:.]+Z(/\S+s)?$|^gocron:started:`).MatchString
+
+// isMark reports whether l only records that a scheduled run has started.
+func isMark(l redlock.ListedLock) bool {
+	return strings.HasSuffix(l.Owner, " ("+recipes.MarkNote+")") || hasMarkName(l.Resource)
 }
 
 func (v listView) writeText(w io.Writer) {
@@ -117,6 +137,9 @@ func (v listView) logOmissions() {
 		for _, n := range v.Failed {
 			logf("node %s could not be read: %s", n.Node, printable(n.Error))
 		}
+	}
+	if v.Marks > 0 {
+		logf("marks of scheduled runs, not shown: %d; --marks lists them", v.Marks)
 	}
 	if v.Skipped > 0 {
 		logf("other strings, not shown: %d; locks with a custom token or from another library look the same, "+

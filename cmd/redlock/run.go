@@ -58,7 +58,7 @@ func (r *runner) run(ctx context.Context) error {
 		})
 		defer r.waitNotice.Stop()
 		return r.conclude(ctx, r.lockAndExecute(ctx, m))
-	})
+	}, r.warnOfNodes())
 }
 
 // execute runs the command under lock, and records the outcome.
@@ -78,6 +78,9 @@ func (r *runner) execute(ctx context.Context, lock *redlock.Lock) error {
 		status = job.Status{Code: r.failureStatus(err)}
 	}
 	r.outcome = &exitError{status: status, cause: err}
+	if errors.As(err, new(*job.ExecError)) && r.flags.schedule.given() {
+		return recipes.ErrNotStarted
+	}
 	return nil
 }
 
@@ -107,12 +110,37 @@ func (r *runner) reportConflict() {
 	}
 }
 
+// reportSkip is like noticef, but also prints under --verbose.
+func (r *runner) reportSkip(format string, args ...any) {
+	if r.flags.flock.verbose {
+		logf(format, args...)
+	} else {
+		noticef(format, args...)
+	}
+}
+
+// warnOfNodes returns hooks that report each node once: one that is misconfigured always, and one that is down
+// under --verbose. A quorum hides both until the next node fails.
+func (r *runner) warnOfNodes() redlock.Option {
+	var reported sync.Map
+	return redlock.WithHooks(redlock.Hooks{NodeDown: func(e redlock.NodeEvent) {
+		if len(r.cfg.Nodes) == 1 || !r.flags.flock.verbose && !errors.As(e.Err, new(*redlock.ConfigError)) {
+			return // the error of the lock says it for a single node
+		}
+		if _, again := reported.LoadOrStore(e.Node, true); !again {
+			logf("warning: node %s does not vote: %s", e.Node, printable(e.Err.Error()))
+		}
+	}})
+}
+
 // conclude returns the outcome, given the error of acquiring or releasing the lock.
 func (r *runner) conclude(ctx context.Context, err error) error {
 	switch {
 	case r.outcome != nil:
 		if err != nil && r.outcome.cause == nil {
 			logf("%v; the command has finished, but the release failed", err)
+		} else if errors.Is(err, recipes.ErrNotStarted) {
+			logf("%v", err) // it says if the mark could not be removed
 		}
 		return r.outcome
 	case ctx.Err() != nil:
@@ -120,10 +148,10 @@ func (r *runner) conclude(ctx context.Context, err error) error {
 	case errors.Is(err, recipes.ErrBlocked):
 		logf("%q did not run: it is blocked by an earlier run, which 'redlock inspect' shows", r.name)
 	case err == nil && r.flags.schedule.identifies():
-		noticef("this run of %q has already started", r.name)
+		r.reportSkip("this run of %q has already started", r.name)
 		return withStatus(r.flags.schedule.skipStatus, nil)
 	case err == nil:
-		noticef("%q has already run in this period", r.name)
+		r.reportSkip("%q has already run in this period", r.name)
 	case isContended(err) && !r.flags.schedule.given():
 		r.reportConflict()
 		r.checkKey()

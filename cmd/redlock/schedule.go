@@ -117,7 +117,7 @@ func (r *runner) scheduled(ctx context.Context, m *redlock.Manager) (err error) 
 	case f.at.set:
 		_, err = job.RunAt(ctx, f.at.value, r.execute, opts...)
 	default:
-		_, err = job.RunAt(ctx, r.started, r.execute, opts...)
+		_, err = job.Run(ctx, r.execute, opts...)
 	}
 	return f.explain(err)
 }

@@ -13,6 +13,7 @@ const (
 	stateHeld    = "held"
 	stateFree    = "free"
 	stateUnknown = "unknown"
+	stateMark    = "mark"
 )
 
 // A lockView is the printable form of a [redlock.State]. It contains no complete token.

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -112,4 +113,78 @@ func TestSchedule_RestartGuard(t *testing.T) {
 	b.admit()
 	b.run("redlock run --config guard.yaml --id 1 job -- echo ran", 0, "ran")
 	b.run("redlock run --config guard.yaml --id 1 --skip-exit-code 9 job -- true", 9)
+}
+
+// A machine that cannot start the command leaves the run to the others. A command that has started does not.
+func TestSchedule_NotStarted(t *testing.T) {
+	b := newBed(t, 3)
+	for i, broken := range []struct {
+		text   string
+		status int
+	}{
+		{"#!/no/such/interpreter\n", 127},
+		{"#!/usr/bin/env no-such-interpreter\n", 127},
+		{"#!/bin/sh\r\n", 127},
+		{"#!/etc/passwd\n", 126},
+		{"\x7fELF for another processor", 126}, // only the kernel can tell
+	} {
+		b.write("program", broken.text)
+		for _, flags := range []string{"--every 3650d", "--once 1h"} {
+			run := fmt.Sprintf("redlock run %s job%d -- ", flags, i)
+			b.run(run+"./program", broken.status, "failed to execute")
+			b.run(run+"echo ran", 0, "ran")
+		}
+	}
+	b.run("redlock run --id 1 job -- sh -c 'exit 127'", 127)
+	b.run("redlock run --id 1 --skip-exit-code 9 job -- true", 9)
+}
+
+// A skipped run is silent, except under --verbose.
+func TestSchedule_Verbose(t *testing.T) {
+	b := newBed(t, 1)
+	for _, flags := range []string{"--id 1", "--once 1h"} {
+		b.run("redlock run "+flags+" job -- true", 0)
+		require.Equal(t, "output", b.run("redlock run "+flags+" job -- true", 0), "")
+		b.run("redlock run --verbose "+flags+" job -- true", 0, "has already")
+	}
+}
+
+// A finished run whose mark is left on a minority is not reported as one to repeat.
+func TestSchedule_MinorityMark(t *testing.T) {
+	b := newBed(t, 3)
+	b.run("redlock run --id 1 job -- true", 0)
+	b.servers[0].Kill(t)
+	require.NoError(t, b.servers[1].Client.FlushAll(t.Context()).Err())
+	text := b.run("redlock run -n --id 1 job -- echo again", 69, "probably started elsewhere")
+	if strings.Contains(text, "again") || strings.Contains(text, "release") {
+		t.Errorf("the run is repeated, or the user is told to repeat it:\n%s", text)
+	}
+}
+
+// Identified by their minute, the triggers of any crontab line are separate runs, also when the clocks change.
+func TestSchedule_DaylightSaving(t *testing.T) {
+	b := newBed(t, 1)
+	for name, triggers := range map[string][]string{
+		"chicago": {"2026-03-07T18:00:00-06:00", "2026-03-08T00:00:00-06:00", "2026-03-08T06:00:00-05:00"},
+		"london":  {"2026-03-29T00:00:00Z", "2026-03-30T00:00:00+01:00"},
+		"45":      {"2026-03-01T00:00:00Z", "2026-03-01T00:45:00Z", "2026-03-01T01:00:00Z"},
+	} {
+		for _, at := range triggers {
+			const run = "redlock run --every 1m --retention 20000d --skip-exit-code 9 --at %s %s -- true"
+			b.run(fmt.Sprintf(run, at, name), 0)
+			b.run(fmt.Sprintf(run, strings.Replace(at, ":00Z", ":20Z", 1), name), 9)
+		}
+	}
+}
+
+// A trigger just before a period belongs to that period.
+func TestSchedule_EarlyTrigger(t *testing.T) {
+	b := newBed(t, 1)
+	// A period of about an hour that starts in four seconds. Periods count from the year 1.
+	start := time.Now().Add(4 * time.Second)
+	hours := (start.Unix() - time.Time{}.Unix()) / 3600
+	period := time.Hour + start.Sub(start.Truncate(time.Hour))/time.Duration(hours)
+	run := fmt.Sprintf("redlock run --every %v --skip-exit-code 9 ", period)
+	b.run(run+"job -- echo ran", 0, "ran")
+	b.run(fmt.Sprint(run, "--at ", start.Unix()+1, " job -- true"), 9)
 }

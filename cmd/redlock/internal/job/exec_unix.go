@@ -4,7 +4,10 @@ package job
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -63,7 +66,39 @@ func checkExecutable(path string) error {
 	return unix.Access(path, unix.X_OK)
 }
 
-func findProgram(program string) error { return search(program, func(string) error { return nil }) }
+// findProgram also finds the interpreter of a script, and the program that "#!/usr/bin/env" names.
+func findProgram(program string) error {
+	var found string
+	if err := search(program, func(path string) error { found = path; return nil }); err != nil {
+		return err
+	}
+	line, isScript := strings.CutPrefix(firstLine(found), "#!")
+	words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' }) // "\r" is not a separator
+	if !isScript || len(words) == 0 {
+		return nil
+	}
+	interpreter, err := words[0], checkExecutable(words[0])
+	if err == nil && filepath.Base(interpreter) == "env" && len(words) == 2 && !strings.ContainsAny(words[1], "=$") &&
+		!strings.HasPrefix(words[1], "-") {
+		interpreter, err = words[1], search(words[1], func(string) error { return nil })
+	}
+	if err != nil {
+		return fmt.Errorf("interpreter %q: %w", interpreter, err)
+	}
+	return nil
+}
+
+// firstLine returns the start of a file, up to the first line feed, or "" if it cannot be read.
+func firstLine(path string) string {
+	file, err := os.Open(path) //nolint:gosec // The user chooses the command.
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = file.Close() }()
+	start, _ := io.ReadAll(io.LimitReader(file, 256)) // as much as Linux reads
+	line, _, _ := strings.Cut(string(start), "\n")
+	return line
+}
 
 // spawn starts a command with this process's environment and descriptors.
 //
@@ -72,7 +107,7 @@ func spawn(argv []string, sys *syscall.SysProcAttr) (pid int, err error) {
 	attr := &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: sys}
 	err = search(argv[0], func(path string) (err error) {
 		pid, err = syscall.ForkExec(path, argv, attr)
-		if errors.Is(err, syscall.ENOEXEC) { // a script without "#!"
+		if errors.Is(err, syscall.ENOEXEC) && !strings.HasPrefix(firstLine(path), "\x7fELF") { // a script without "#!"
 			pid, err = syscall.ForkExec("/bin/sh", append([]string{"/bin/sh", path}, argv[1:]...), attr)
 		}
 		return err

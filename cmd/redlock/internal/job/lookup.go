@@ -23,7 +23,7 @@ func (e *ExecError) ShellCode() int {
 	return codeNotExecutable
 }
 
-// Check returns an [*ExecError] if program is missing or not executable.
+// Check returns an [*ExecError] if program or its interpreter is missing or not executable.
 func Check(program string) error {
 	if err := findProgram(program); err != nil {
 		return &ExecError{Program: program, Err: err}

@@ -1,0 +1,71 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// ErrNotStarted can be returned by the function of a [Job] or a [Once] that has done nothing, for example
+// because this machine lacks a program. The run then does not count, and a later trigger can start it.
+var ErrNotStarted = errors.New("recipes: the run has not started")
+
+// MarkNote is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
+const MarkNote = "mark"
+
+// unmarkTimeout limits how long a failed call looks for its mark in an outage.
+const unmarkTimeout = time.Second
+
+// A marker sets the mark of a run: a lock that is left to expire.
+type marker struct {
+	m        *redlock.Manager
+	resource string
+	inDoubt  bool // an attempt has failed, and its keys must not be taken for somebody else's mark
+	foreign  bool // that attempt has found somebody else's mark, but not on a majority
+}
+
+func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock, error) {
+	var wait time.Duration
+	if k.inDoubt {
+		wait = min(cleanupWait, ttl/4)
+	}
+	mark, err := k.m.Lock(ctx, k.resource, redlock.WithTTL(ttl), redlock.WithWait(wait), unlimitedAttempts,
+		redlock.WithOwnerNote(MarkNote))
+	if fatal, _ := classify(err); err != nil && !fatal && !errors.Is(err, redlock.ErrTaken) {
+		votes, voted := errors.AsType[*redlock.QuorumError](err)
+		k.foreign = k.foreign || !k.inDoubt && voted && votes.No > 0
+		k.inDoubt = true
+	}
+	return mark, err
+}
+
+// settle gives the mark time to reach the slower nodes, in case the process exits next. A mark on a
+// bare majority would not survive the loss of one node's data.
+func (k *marker) settle(ctx context.Context) {
+	_, _ = k.m.Inspect(ctx, k.resource) // it follows the acquire, and waits briefly for all nodes
+}
+
+// run calls fn for a mark that has been detached, and removes the mark if fn has not started the run.
+func (k *marker) run(ctx context.Context, detached *redlock.Lock, fn func() error) error {
+	err := fn()
+	if errors.Is(err, ErrNotStarted) {
+		if failure := k.remove(ctx, detached); failure != nil {
+			return fmt.Errorf("%w; to repeat the run, release %q: %w", err, k.resource, failure)
+		}
+	}
+	return err
+}
+
+// remove releases a detached mark, even if ctx is done.
+func (k *marker) remove(ctx context.Context, detached *redlock.Lock) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unmarkTimeout)
+	defer cancel()
+	mark, err := k.m.Resume(ctx, k.resource, detached.Token())
+	if err != nil {
+		return err
+	}
+	return mark.Unlock(ctx)
+}
