@@ -100,3 +100,5 @@ func (g *group) close() {
 	}
 	_ = windows.CloseHandle(g.object)
 }
+
+func (*group) forwardDelay() time.Duration { return 0 }

@@ -72,7 +72,8 @@ type supervisor struct {
 
 	exitedAt, termAt, killedAt time.Time // of the command, the first SIGTERM and the first SIGKILL; zero before
 	announced                  bool      // the wait for remaining processes has been reported
-	forwarded                  receipt   // the last forwarded signal
+	forwarded                  receipt   // the last signal to forward
+	pending                    []receipt // the signals that wait for group.forwardDelay
 	stopping                   bool      // the job has been asked to stop
 	deferredAt                 time.Time // since when a forwarded signal is deferred for some process, or zero
 }
@@ -84,8 +85,8 @@ type receipt struct {
 	at       time.Time
 }
 
-// echoes reports whether r and an earlier receipt stand for one signal. A service manager signals
-// both this process and the keeper.
+// echoes reports whether r and an earlier receipt stand for one signal. Whoever looks for this
+// program finds both this process and the keeper.
 func (r receipt) echoes(earlier receipt) bool {
 	return r.signal == earlier.signal && r.byKeeper != earlier.byKeeper && r.at.Sub(earlier.at) < echoWindow
 }
@@ -106,9 +107,9 @@ func (s *supervisor) wait() (status Status) {
 			s.stopping = s.stopping || status.Keyboard
 		case <-jobEnded:
 		case sig := <-s.job.Signals:
-			s.forward(receipt{signal: sig, at: time.Now()})
+			s.receive(receipt{signal: sig, at: time.Now()})
 		case sig := <-s.group.relayed:
-			s.forward(receipt{signal: sig, byKeeper: true, at: time.Now()})
+			s.receive(receipt{signal: sig, byKeeper: true, at: time.Now()})
 		case <-lockEnded:
 			lockEnded = nil
 		case <-ticker.C:
@@ -121,6 +122,7 @@ func (s *supervisor) wait() (status Status) {
 		if jobEnded != nil && s.mayDetach() {
 			return status
 		}
+		s.forwardDue()
 		s.enforce()
 		s.limitDeferral()
 		if jobEnded != nil && !s.limitRemaining() {
@@ -141,7 +143,7 @@ func isStop(sig syscall.Signal) bool {
 	return sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT
 }
 
-func (s *supervisor) forward(r receipt) {
+func (s *supervisor) receive(r receipt) {
 	if r.echoes(s.forwarded) {
 		return
 	}
@@ -149,7 +151,14 @@ func (s *supervisor) forward(r receipt) {
 	sig := r.signal.(syscall.Signal)
 	s.stopping = s.stopping || isStop(sig)
 	s.record(sig)
-	s.group.forward(sig)
+	s.pending = append(s.pending, r)
+}
+
+func (s *supervisor) forwardDue() {
+	for len(s.pending) > 0 && time.Since(s.pending[0].at) >= s.group.forwardDelay() {
+		s.group.forward(s.pending[0].signal.(syscall.Signal))
+		s.pending = s.pending[1:]
+	}
 }
 
 // signal sends sig to every process.
@@ -222,7 +231,7 @@ func (s *supervisor) limitRemaining() bool {
 			s.announced = true
 			s.job.Noticef("the command has exited; waiting for %s (--grace %v)", s.group.describe(), grace)
 		}
-	case !s.deferredAt.IsZero(): // limitDeferral comes first
+	case len(s.pending) > 0, !s.deferredAt.IsZero(): // forwardDue and limitDeferral come first
 	case s.termAt.IsZero():
 		remaining := s.group.describe()
 		s.signal(syscall.SIGTERM)

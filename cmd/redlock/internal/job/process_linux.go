@@ -52,7 +52,7 @@ func descendants(root int) (found []process, listed bool) {
 	}
 	found = children[root]
 	for i := 0; i < len(found); i++ {
-		found[i].nested = found[i].nested || found[i].name == keeperName
+		found[i].nested = found[i].nested || found[i].name == keeperName || found[i].name == witnessName
 		parent := found[i]
 		for _, p := range children[parent.pid] {
 			if p.started >= parent.started { // otherwise, the parent's ID was reused during the scan

@@ -124,7 +124,7 @@ type process struct {
 	name               string
 	started            uint64 // tells it from a later process with the same ID
 	zombie             bool
-	nested             bool // it is the keeper of another redlock, or belongs to its job
+	nested             bool // it is a helper of another redlock, or belongs to its job
 }
 
 // describe names the running ones among processes for a message, or returns "".
