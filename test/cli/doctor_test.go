@@ -5,8 +5,12 @@ package cli_test
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
@@ -186,4 +190,29 @@ func TestDoctor_Cluster(t *testing.T) {
 	c.Masters[1].Kill(t)
 	b.doctor(1, counts{"reachability failed": 1, "reachability ok": 2})
 	b.run("redlock list", 69, "no quorum")
+}
+
+// A server that refuses commands because of its own state gets the fix for that state.
+func TestDoctor_ServerState(t *testing.T) {
+	b := newBed(t, 1)
+	ctx, client := t.Context(), b.servers[0].Client
+	for setting, fix := range map[string]string{"maxmemory": "raise maxmemory", "min-replicas-to-write": "lower min-"} {
+		require.NoError(t, client.ConfigSet(ctx, setting, "1").Err())
+		b.run("redlock doctor", 1, fix)
+		require.NoError(t, client.ConfigSet(ctx, setting, "0").Err())
+	}
+	// A snapshot cannot be renamed over a directory.
+	dump := filepath.Join(client.ConfigGet(ctx, "dir").Val()["dir"], "dump.rdb")
+	require.NoError(t, os.Mkdir(dump, 0o700))
+	require.NoError(t, client.ConfigSet(ctx, "save", "3600 1").Err())
+	require.NoError(t, client.BgSave(ctx).Err())
+	require.Eventually(t, func() error {
+		if err := client.Ping(ctx).Err(); !redis.HasErrorPrefix(err, "MISCONF") {
+			return fmt.Errorf("PING = %v, want MISCONF", err) //nolint:errorlint // it may be nil
+		}
+		return nil
+	})
+	if text := b.run("redlock doctor", 1, "MISCONF", "the server's disk"); strings.Contains(text, "TLS") {
+		t.Errorf("the fix mentions TLS:\n%s", text)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/redis/go-redis/v9"
 
@@ -15,6 +16,32 @@ import (
 
 func notReported(field string) verdict {
 	return verdict{Unknown, "INFO is denied or lacks " + field, "grant +info, or check with the server's operator"}
+}
+
+// remedies has the fix for each error code with which a server reports its own state.
+var remedies = map[string]string{
+	"MISCONF":     "free or repair the server's disk, on which a write has failed; see its log",
+	"LOADING":     "wait until the server has loaded its data",
+	"BUSY":        "wait for the running script, or end it with SCRIPT KILL",
+	"OOM":         "free memory on the server, or raise maxmemory",
+	"NOREPLICAS":  "restore the server's replicas, or lower min-replicas-to-write",
+	"MASTERDOWN":  "list the master instead of this replica",
+	"CLUSTERDOWN": "restore the failed master; see redis-cli --cluster check",
+	"DENIED":      "set a password on the server, which is in protected mode",
+}
+
+// failure returns the verdict for err, with the fix for its error code if it has one.
+func failure(err error, otherwise string) verdict {
+	detail := describe(err)
+	if strings.Contains(detail, "max number of clients") {
+		return verdict{Failed, detail, "close idle connections to the server, or raise maxclients"}
+	}
+	for word := range strings.FieldsFuncSeq(detail, func(r rune) bool { return !unicode.IsLetter(r) }) {
+		if fix, known := remedies[word]; known {
+			return verdict{Failed, detail, fix}
+		}
+	}
+	return verdict{Failed, detail, otherwise}
 }
 
 func (s server) reachability() verdict {
@@ -30,7 +57,7 @@ func (s server) reachability() verdict {
 	case setting != "":
 		return verdict{Failed, describe(s.err), "check the node's setting " + setting}
 	case s.err != nil:
-		return verdict{Failed, describe(s.err), "check that the server runs, and the node's address and TLS settings"}
+		return failure(s.err, "check that the server runs, and the node's address and TLS settings")
 	case s.sentinelErr != nil:
 		return verdict{Warning, describe(s.sentinelErr), "check that every Sentinel runs and monitors this master"}
 	}

@@ -20,7 +20,7 @@ const grantACL = `grant the "ACL permissions" of docs/operations.md, with a key 
 // checkPermissions performs the library's operations through m, which has only the node n and no restart guard.
 func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Config, n node) verdict {
 	if err := exercise(ctx, m); err != nil {
-		return verdict{Failed, describe(err), "check that the server accepts writes, and " + grantACL}
+		return failure(err, "check that the server accepts writes, and "+grantACL)
 	}
 	status := Warning
 	var problems, grants []string
