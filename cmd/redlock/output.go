@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"golang.org/x/term"
@@ -47,10 +48,13 @@ type result interface{ writeText(io.Writer) }
 
 func printResult(r result, asJSON bool) (err error) {
 	if asJSON {
-		encoder := json.NewEncoder(os.Stdout)
+		var text strings.Builder
+		encoder := json.NewEncoder(&text)
 		encoder.SetIndent("", "  ")
 		encoder.SetEscapeHTML(false)
-		err = encoder.Encode(r)
+		if err = encoder.Encode(r); err == nil {
+			_, err = os.Stdout.WriteString(escapeJSON(text.String()))
+		}
 	} else {
 		table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 		r.writeText(table)
@@ -60,6 +64,22 @@ func printResult(r result, asJSON bool) (err error) {
 		return withStatus(statusSystem, err)
 	}
 	return nil
+}
+
+// escapeJSON escapes the characters that could control a terminal, and that package json leaves alone.
+// They occur only within strings.
+func escapeJSON(text string) string {
+	var escaped strings.Builder
+	for _, r := range text {
+		if r == '\n' || strconv.IsGraphic(r) {
+			escaped.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&escaped, `\u%04x`, unit)
+		}
+	}
+	return escaped.String()
 }
 
 // printable quotes text from a server if it could control the terminal.

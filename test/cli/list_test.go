@@ -36,3 +36,34 @@ func TestList_Holders(t *testing.T) {
 	b.run("redlock list jo", 69, "job", "unknown", "1/3", "no quorum")
 	b.run("redlock list a b", 64)
 }
+
+// Marks neither look like locks nor bury them. A lock with a similar name is no mark.
+func TestList_Marks(t *testing.T) {
+	b := newBed(t, 3)
+	for _, flags := range []string{"--every 1m", "--id 1", "--once 1h"} {
+		b.run("redlock run "+flags+" backup -- true", 0)
+	}
+	for _, s := range b.servers { // as an earlier version writes it
+		s.Client.Set(t.Context(), "backup:run:2026-01-31T02:00:00Z/1m0s", strings.Repeat("0", 32)+"@host:1", time.Hour)
+	}
+	b.start(`redlock run ci:run:7 -- sh -c 'echo ready; read line'`).expect("ready")
+	if text := b.run("redlock list", 0, "ci:run:7", "held", "not shown: 4", "--marks"); strings.Contains(text, "backup") {
+		t.Errorf("a mark is listed:\n%s", text)
+	}
+	b.run("redlock list --json", 0, `"hidden_marks": 4`)
+	if text := b.run("redlock list --marks backup", 0, "backup:period", "mark"); strings.Contains(text, "held") {
+		t.Errorf("a mark looks like a lock:\n%s", text)
+	}
+}
+
+// JSON has no character that could control a terminal, and decodes to the original text.
+func TestList_JSONEscapes(t *testing.T) {
+	b := newBed(t, 1)
+	const name = "é\x7f\u009b\u202e\u200b\U000e0041"
+	b.servers[0].Client.Set(t.Context(), name, "value", time.Hour)
+	text := b.run("redlock list --all --json", 0, `"é\u007f\u009b\u202e\u200b\udb40\udc41"`)
+	var listing struct{ Locks []struct{ Name string } }
+	if err := json.Unmarshal([]byte(text), &listing); err != nil || listing.Locks[0].Name != name {
+		t.Errorf("listing = %q, %v; want the name %q", listing, err, name)
+	}
+}

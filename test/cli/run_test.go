@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // The exit status is what a shell would report, and the lock is released.
@@ -171,4 +172,24 @@ func TestRun_Arguments(t *testing.T) {
 	} {
 		b.run("redlock run "+args, 64, message)
 	}
+}
+
+// A node that rejects the password is reported although the others are a quorum. One that is down is routine.
+func TestRun_NodeWarning(t *testing.T) {
+	b := newBed(t, 2)
+	third := b.add(servers.Options{Password: "another"})
+	b.nodes = strings.Replace(b.nodes, "another", password, 1)
+	const run = " job -- sh -c 'echo ran; read line'"
+	p := b.start("redlock run" + run)
+	p.expect("warning: node " + third.Addr)
+	p.expect("password")
+	p.send("\n")
+	p.wait(0)
+
+	third.Kill(t)
+	require.Equal(t, "output", b.run("redlock run job -- true", 0), "")
+	p = b.start("redlock run --verbose" + run)
+	p.expect("warning: node " + third.Addr)
+	p.send("\n")
+	p.wait(0)
 }
