@@ -63,6 +63,11 @@ func (c *Config) set(value any) error {
 	if err := settings.Read(value, updated.places()); err != nil {
 		return configError(err)
 	}
+	if updated.KeyPrefix != c.KeyPrefix {
+		if err := settings.CheckLiteral(updated.KeyPrefix, "key_prefix"); err != nil {
+			return configError(err)
+		}
+	}
 	*c = updated
 	return nil
 }

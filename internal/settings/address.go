@@ -17,7 +17,7 @@ const (
 )
 
 var (
-	isHostName = regexp.MustCompile(`^[\pL\p{Nd}_.-]+$`).MatchString
+	isHostName = regexp.MustCompile(`^[\pL\p{Nd}_.][\pL\p{Nd}_.-]*$`).MatchString
 	isHostPort = regexp.MustCompile(`^([^:]+|\[.+\]):\d+$`).MatchString
 )
 
@@ -53,7 +53,9 @@ func isHost(host string) bool {
 // without quoting it.
 func explainAddress(address string) string {
 	host, _, err := splitHostPort(address)
-	switch {
+	switch cause := explainTyping(address); {
+	case cause != "":
+		return cause
 	case strings.Contains(address, "://"):
 		return "a URI is not allowed here; use a host name or an IP address"
 	case err != nil:

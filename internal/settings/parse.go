@@ -77,7 +77,11 @@ func ParseNode(value any, field string) (Node, error) {
 	case redis.UniversalClient:
 		return ParseNode(Node{Client: value}, field)
 	case string:
-		return parseString(value, field)
+		node, err := parseString(value, field)
+		if cause := explainTyping(value); err != nil && cause != "" {
+			return Node{}, errorf(field, "%s", cause)
+		}
+		return node, err
 	case []any:
 		if len(value) != 2 {
 			return Node{}, errorf(field, "a [host, port] pair must have 2 elements, got %d", len(value))
@@ -113,8 +117,10 @@ func parseString(text, field string) (Node, error) {
 		return Node{}, errorf(field, msgNotAddress)
 	case hasScheme && mentionsSentinel(scheme) && !isKnownScheme(scheme):
 		return Node{}, errorf(field, "unsupported Sentinel scheme; "+msgSentinelForm)
+	case strings.Contains(text, " - /"): // two sockets, which could pass for one
+		return Node{}, errorf(field, msgIndented)
 	case hasSeveralNodes(text):
-		return Node{}, errorf(field, "several nodes in one address; make each a list entry, or use commas and ParseNodes")
+		return Node{}, errorf(field, msgSeveral)
 	case hasScheme && isKnownScheme(scheme):
 		return parseURI(strings.ToLower(scheme), rest, field)
 	case strings.HasPrefix(socket, "/"):

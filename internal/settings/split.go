@@ -10,6 +10,8 @@ import (
 const (
 	msgEmptyAddress = "address is empty; check for an extra comma or an unset variable"
 	msgBarePort     = "a port is not an address; write host:port, without spaces"
+	msgSeveral      = "several nodes in one address; make each a list entry, or use commas and ParseNodes"
+	msgIndented     = "a list entry is indented too far, and continues this one; align the dashes"
 	msgNotAddress   = "a command, option, label or list marker is not an address; list only the addresses"
 )
 
@@ -71,7 +73,7 @@ func splitNodes(text string) (any, error) {
 		text = strings.ReplaceAll(text, ",", "\n")
 	}
 	text = commaSeparator.ReplaceAllString(text, "\n$1")
-	entries := joinHostLists(joinSeeds(strings.Split(text, "\n")))
+	entries := splitAddresses(joinHostLists(joinSeeds(strings.Split(text, "\n"))))
 	if len(entries) > maxNodes {
 		return nil, errorf("nodes", msgTooMany, maxNodes)
 	}
@@ -139,6 +141,18 @@ func explainSpace(left, right string) string {
 		return "white space inside an address; remove it, or write it as %20 in a URI"
 	}
 	return ""
+}
+
+// splitAddresses splits the plain addresses in a list that also has URIs: "a:1,b:2,redis://c".
+func splitAddresses(entries []string) (nodes []string) {
+	for _, entry := range entries {
+		if strings.ContainsAny(entry, "?@") || strings.Contains(entry, ":/") || strings.HasPrefix(entry, "/") {
+			nodes = append(nodes, entry)
+		} else {
+			nodes = append(nodes, strings.Split(entry, ",")...)
+		}
+	}
+	return nodes
 }
 
 // joinSeeds rejoins URIs whose scheme allows several hosts: "redis+cluster://a, b".

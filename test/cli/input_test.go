@@ -115,12 +115,29 @@ func TestInput_YAML(t *testing.T) {
 		nodes + "owner: '" + password:  "line 2: a quote is not closed",
 		nodes + "owner: &" + password:  "line 2: a value starts with",
 		nodes + "  owner: " + password: "line 2: wrong indentation",
+
+		"nodes:\n- " + b.nodes + "\n  - " + b.nodes:             "indented too far",
+		"nodes:\n- a:1\n  - b:2":                                "indented too far",
+		"nodes:\n- /a.sock\n  - /b.sock":                        "indented too far",
+		"nodes:\n- master: m\n  sentinels:\n  - a:1\n    - b:2": "indented too far",
+		"nodes:\n- a:1\n  b:2":                                  "several nodes",
+		"nodes:\n  -a:1\n  -b:2":                                "a space before each entry",
+		"nodes:\n- “" + b.nodes + "”":                           "straight quotes",
+		"nodes:\n- redis://${HOST}:1":                           "not expanded",
+		nodes + "key_prefix: “lock”":                            "key_prefix: contains quotation marks",
+		nodes + "key_prefix: ${APP}":                            "key_prefix: contains a variable",
+		nodes + "key_prefix: $app":                              "key_prefix: contains a variable",
+		nodes + "key_prefix: '{{ app }}'":                       "key_prefix: contains a variable",
+		nodes + "key_prefix: |\n  lock\n":                       "key_prefix: contains an invisible",
 	} {
 		b.write("config", text)
 		b.run("redlock run --config config job -- true", 78, message)
 	}
 	utf16 := "\xff\xfe" + strings.Join(strings.Split(nodes, ""), "\x00") + "\x00"
-	for _, text := range []string{nodes + "---\n", "---\n---\n" + nodes + "...\n", "\ufeff" + nodes, utf16} {
+	for _, text := range []string{
+		nodes + "---\n", "---\n---\n" + nodes + "...\n", "\ufeff" + nodes, utf16,
+		nodes + `key_prefix: "{app}:"`,
+	} {
 		b.write("config", text)
 		b.run("redlock run --config config job -- echo ran", 0, "ran")
 	}
@@ -137,6 +154,8 @@ func TestInput_NodeList(t *testing.T) {
 		p.send("\n")
 		p.wait(7)
 	}
+	b.nodes = first.Addr + "," + second.Addr + "," + b.add(servers.Options{}).URI()
+	b.run("redlock inspect --json job", 0, first.Addr, second.Addr, b.servers[2].Addr)
 	b.nodes = "[" + first.Addr + ", " + second.Addr
 	b.run("redlock run job -- true", 78, "write a list as")
 }

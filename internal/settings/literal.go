@@ -1,0 +1,56 @@
+package settings
+
+import (
+	"regexp"
+	"strings"
+	"unicode"
+)
+
+const (
+	msgPlaceholder = "contains a variable or a template, which is not expanded; write its value"
+	msgQuotes      = `contains quotation marks; enclose the value in one pair of straight quotes (")`
+)
+
+var (
+	// hasPlaceholder matches ${A}, $(A), $A, %A%, {{A}}, #{A} and <%= A %>, but not the hash tag {a}.
+	hasPlaceholder  = regexp.MustCompile(`\$[{(]|\$[A-Z_]{2}|%[A-Z_]{2,}%|\{\{|#\{|<%`).MatchString
+	hasQuotes       = regexp.MustCompile("^[\"'`]|[\\p{Pi}\\p{Pf}„‚]").MatchString
+	hasCurlyQuotes  = regexp.MustCompile(`[\p{Pi}\p{Pf}]`).MatchString
+	startsWithDash  = regexp.MustCompile(`^(-[^\s-]|[–—])`).MatchString
+	hasTwoAddresses = regexp.MustCompile(`:\d+(/\d+)?,? +[\w.-]+:\d+(/\d+)?$`).MatchString
+	userinfo        = regexp.MustCompile(`[^/\s]*@`)
+)
+
+// CheckLiteral rejects text from a file that is unlikely to be meant as it stands. It is for a setting that
+// accepts anything, so that a mistake would go unnoticed.
+func CheckLiteral(text, field string) error {
+	switch {
+	case hasPlaceholder(text), strings.HasPrefix(text, "$"):
+		return errorf(field, msgPlaceholder)
+	case hasQuotes(text):
+		return errorf(field, msgQuotes)
+	case strings.TrimSpace(text) != text, strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }):
+		return errorf(field, "contains an invisible character, or starts or ends with white space")
+	}
+	return nil
+}
+
+// explainTyping returns the slip that has made an address invalid, or "" if it finds none. The parser would
+// only name the first character that it cannot accept.
+func explainTyping(address string) string {
+	address = userinfo.ReplaceAllString(address, "") // a password can contain anything
+	address, _, _ = strings.Cut(address, "password=")
+	switch {
+	case strings.Contains(address, " - "):
+		return msgIndented
+	case startsWithDash(address):
+		return "starts with a dash; in a YAML list, write a plain hyphen and a space before each entry"
+	case hasPlaceholder(address):
+		return msgPlaceholder
+	case hasCurlyQuotes(address):
+		return msgQuotes
+	case hasTwoAddresses(address):
+		return msgSeveral
+	}
+	return ""
+}
