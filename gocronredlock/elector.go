@@ -23,8 +23,9 @@ import (
 // and install it with [Elector.Option].
 type Elector struct {
 	// OnError, if set before the scheduler starts, is called when an outage or a configuration error
-	// causes a trigger to be skipped, and when a trigger that was waiting for the leader is dropped.
-	// gocron itself discards these errors. Calls are not concurrent.
+	// causes a trigger to be skipped, when a trigger that was waiting for the leader is dropped, and when
+	// the leader does not seem to have a job that is due here. gocron itself discards these errors.
+	// Calls are not concurrent.
 	OnError func(error)
 
 	m        *redlock.Manager
@@ -246,6 +247,9 @@ func (c leaderCheck) IsLeader(ctx context.Context) error {
 	case err == nil:
 	case t.queued && t.unmatched:
 		e.report(fmt.Errorf("gocronredlock: %v was due during a shutdown, and the next leader has not run it", job))
+	case t.unmatched && g.history.neverRan(t, inPhase(ctx)):
+		e.report(fmt.Errorf("gocronredlock: %v was due, but the leader has not been seen to run it; "+
+			"every instance needs the same jobs", job))
 	case errors.Is(err, redlock.ErrTaken):
 	case ctx.Err() != nil:
 		c.carrier.carry(job, t)

@@ -294,3 +294,42 @@ func TestElector_GlobalContext(t *testing.T) {
 		require.NoError(f.t, in.shutdown())
 	})
 }
+
+// OnError reports a job that only a follower has. One in another phase is reported from its second trigger on.
+func TestElector_MissingJob(t *testing.T) {
+	withElectors(t, func(f *fleet) {
+		f.start(0).add("job", everySecond(), 0)
+		f.advanceTo(2)
+		want := map[*instance]int64{}
+		for when, reports := range map[*gocron.JobDefinition]int64{
+			new(daily(30)):                       1,
+			new(everyMinute()):                   3,
+			new(gocron.DurationJob(time.Minute)): 2,
+			new(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately())): 1,
+		} {
+			want[f.start(0).add("job", everySecond(), 0).add("extra", *when, 0)] = reports
+		}
+		f.advanceTo(200)
+		f.wantRuns("extra", 0)
+		for follower, reports := range want {
+			follower.wantReports(reports)
+		}
+	})
+}
+
+// A job that the leader has is not reported, although it is in another phase, starts at once or overruns.
+func TestElector_NoFalseReport(t *testing.T) {
+	withElectors(t, func(f *fleet) {
+		start := func() *instance {
+			f.jobOptions = nil
+			in := f.start(0).add("phase", gocron.DurationJob(time.Minute), 0).add("long", everyMinute(), 150*time.Second)
+			f.jobOptions = []gocron.JobOption{gocron.WithStartAt(gocron.WithStartImmediately())}
+			return in.add("immediate", everyMinute(), 0)
+		}
+		start()
+		f.advanceTo(25)
+		follower := start()
+		f.advanceTo(600)
+		follower.wantReports(0)
+	})
+}

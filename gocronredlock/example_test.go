@@ -8,23 +8,14 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redlock-go/redlock/gocronredlock"
-	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// inMemory returns a Manager on three in-memory nodes. A real program calls redlock.New.
-func inMemory() (m *redlock.Manager, stop func()) {
-	q, err := redlocktest.Start(3)
-	if err != nil {
-		panic(err)
-	}
-	return q.Manager, q.Close
-}
-
 func ExampleLocker() {
 	// Setup: in-memory nodes.
-	m, stop := inMemory()
-	defer stop()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	m := q.Manager
 
 	locker, err := gocronredlock.NewLocker(m)
 	if err != nil {
@@ -58,8 +49,9 @@ func ExampleLocker() {
 
 func ExampleElector() {
 	// Setup: in-memory nodes.
-	m, stop := inMemory()
-	defer stop()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	m := q.Manager
 
 	elector, err := gocronredlock.NewElector(m, "billing")
 	if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
@@ -78,6 +79,21 @@ func identify(ctx context.Context) (job identity) {
 	job.name = t.record.FieldByName("name").String()
 	copy(job.id[:], t.record.FieldByName("id").Bytes())
 	return job
+}
+
+// inPhase reports whether the job with the given context is due at the same times on all instances, and not at
+// times that depend on their start. It reports false if that is unknown.
+func inPhase(ctx context.Context) bool {
+	t, ok := ctx.Value(tagKey{}).(*tag)
+	if !ok || !t.claim(ctx) {
+		return false
+	}
+	schedule, immediate := t.record.FieldByName("jobSchedule"), t.record.FieldByName("startImmediately")
+	if schedule.Kind() != reflect.Interface || schedule.IsNil() || immediate.Kind() != reflect.Bool {
+		return false
+	}
+	kind := schedule.Elem().Type().String()
+	return strings.HasSuffix(kind, "oneTimeJob") || !immediate.Bool() && !strings.Contains(kind, "duration")
 }
 
 func (job identity) anonymous() bool { return job.name == "" }

@@ -1,9 +1,11 @@
 package gocronredlock
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 
@@ -49,7 +51,8 @@ func NewLocker(m *redlock.Manager, opts ...redlock.LockOption) (*Locker, error) 
 // Lock is called by gocron before each run. Its error matches [redlock.ErrTaken] if another instance
 // owns the job or has just run it, or if the previous run is in progress. If the owner has not started
 // the run yet, Lock waits up to one TTL for it to do so or to leave. If ctx is canceled
-// meanwhile, Lock returns its error.
+// meanwhile, Lock returns its error. Under [gocron.WithLimitConcurrentJobs], an instance that
+// owns a job does not wait, because that would keep its own jobs from running.
 //
 // The ownership lasts as long as ctx, which gocron cancels when the job is removed or stopped. A
 // wrapper must therefore not add a timeout to it.
@@ -59,6 +62,7 @@ func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 		return nil, fmt.Errorf("gocronredlock: job %q is still running: %w", name, redlock.ErrTaken)
 	}
 	t := j.gate.history.begin(l.instance)
+	t.urgent = occupiesSlot() && l.ownsJob()
 	if err := j.gate.admit(ctx, t); err != nil {
 		l.end(ctx, name, j)
 		return nil, err
@@ -81,6 +85,24 @@ func (l *Locker) Context(parent context.Context, name string) (ctx context.Conte
 		owned = j.gate.lease
 	}
 	return owned.context(parent)
+}
+
+// occupiesSlot reports whether the caller counts towards [gocron.WithLimitConcurrentJobs]. Only the stack shows
+// that, because gocron does not reveal its options.
+func occupiesSlot() bool {
+	return bytes.Contains(debug.Stack(), []byte("(*executor).limitModeRunner("))
+}
+
+// ownsJob reports whether this instance owns any job.
+func (l *Locker) ownsJob() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, j := range l.jobs {
+		if j.gate.lease.held() {
+			return true
+		}
+	}
+	return false
 }
 
 // begin records that the job is running. It reports false if it already is.
