@@ -25,10 +25,26 @@ func ExampleHooks_redisotel() {
 		log.Fatal(err)
 	}
 	defer q.Close()
-	client := clientOf(q)
+	node := q.Nodes()[0]
+	client := redis.NewClient(&redis.Options{Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return node.Dialer(ctx, network, fmt.Sprint(node.Host, ":", node.Port))
+	}})
 	defer client.Close()
 	processor := tracetest.NewSpanRecorder()
-	defer printTraces(processor)
+	defer func() {
+		spans := processor.Ended()
+		for _, root := range spans {
+			if root.Parent().IsValid() {
+				continue
+			}
+			fmt.Println(root.Name())
+			for _, span := range spans {
+				if span.Parent().SpanID() == root.SpanContext().SpanID() {
+					fmt.Println(" ", span.Name())
+				}
+			}
+		}
+	}()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(processor))
 
 	// redisotel gets a provider that never starts a trace, but exports like the service's own.
@@ -62,28 +78,4 @@ func ExampleHooks_redisotel() {
 	//   redlock acquire
 	//   incr
 	//   redlock release
-}
-
-// clientOf returns a go-redis client for the first node of q.
-func clientOf(q *redlocktest.Quorum) *redis.Client {
-	node := q.Nodes()[0]
-	return redis.NewClient(&redis.Options{Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return node.Dialer(ctx, network, fmt.Sprint(node.Host, ":", node.Port))
-	}})
-}
-
-// printTraces prints each span without a parent, followed by its children.
-func printTraces(recorder *tracetest.SpanRecorder) {
-	spans := recorder.Ended()
-	for _, root := range spans {
-		if root.Parent().IsValid() {
-			continue
-		}
-		fmt.Println(root.Name())
-		for _, span := range spans {
-			if span.Parent().SpanID() == root.SpanContext().SpanID() {
-				fmt.Println(" ", span.Name())
-			}
-		}
-	}
 }

@@ -3,11 +3,14 @@ package otelredlock_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/extra/redisotel/v9"
+	"github.com/redis/go-redis/v9"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
@@ -44,4 +47,12 @@ func TestRedisotel_Default(t *testing.T) {
 		}
 		return errors.New("no pipeline span without a parent shows the token")
 	})
+}
+
+// clientOf returns a go-redis client for the first node of q.
+func clientOf(q *redlocktest.Quorum) *redis.Client {
+	node := q.Nodes()[0]
+	return redis.NewClient(&redis.Options{Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return node.Dialer(ctx, network, fmt.Sprint(node.Host, ":", node.Port))
+	}})
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/redlock-go/redlock/recipes"
@@ -12,27 +14,11 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// inMemory returns a manager on three in-memory nodes, and a function that closes them.
-func inMemory() (context.Context, *redlock.Manager, func()) {
-	q, err := redlocktest.Start(3)
-	if err != nil {
-		log.Fatal(err)
-	}
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), Owner: "worker-7", NodeTimeout: 5 * time.Second})
-	if err != nil {
-		log.Fatal(err)
-	}
-	ctx := context.Background()
-	return ctx, m, func() {
-		m.Close(ctx)
-		q.Close()
-	}
-}
-
 func ExampleNewElection() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	election := recipes.NewElection(m, "scheduler", redlock.WithTTL(30*time.Second))
 	_, err := election.Leader(ctx) // a process can observe without campaigning
@@ -43,20 +29,19 @@ func ExampleNewElection() {
 
 func ExampleElection_Run() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	ctx, shutDown := context.WithCancel(ctx)
 	defer shutDown()
-	lead := func(ctx context.Context) error {
-		fmt.Println("leading")
-		shutDown()
-		return ctx.Err()
-	}
+	time.AfterFunc(time.Second, shutDown) // as a signal would
 
 	election := recipes.NewElection(m, "scheduler")
 	election.OnError = func(err error) { log.Println("election:", err) }
 	err := election.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
-		return lead(ctx) // must return when ctx is canceled
+		fmt.Println("leading")
+		<-ctx.Done() // do the leader's work until then
+		return ctx.Err()
 	})
 	fmt.Println("stopped:", err)
 	// Output:
@@ -66,8 +51,9 @@ func ExampleElection_Run() {
 
 func ExampleElection_IsLeader() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	ctx, shutDown := context.WithCancel(ctx)
 	defer shutDown()
 
@@ -85,8 +71,9 @@ func ExampleElection_IsLeader() {
 
 func ExampleElection_Leader() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	ctx, shutDown := context.WithCancel(ctx)
 	defer shutDown()
 
@@ -94,17 +81,18 @@ func ExampleElection_Leader() {
 	_ = election.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
 		defer shutDown()
 		owner, err := election.Leader(ctx)
-		fmt.Println(owner)
+		fmt.Println(strings.HasSuffix(owner, fmt.Sprint(":", os.Getpid()))) // Config.Owner defaults to host:pid
 		return err
 	})
 	// Output:
-	// worker-7
+	// true
 }
 
 func ExampleElection_Resign() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	ctx, shutDown := context.WithCancel(ctx)
 	defer shutDown()
 
@@ -122,13 +110,14 @@ func ExampleElection_Resign() {
 
 func ExampleJob_Run() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
-	writeReport := context.Context.Err
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	hourly := recipes.Job{Manager: m, Name: "report", Period: time.Hour}
 	ran, err := hourly.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
-		return writeReport(ctx)
+		fmt.Println("writing the report")
+		return ctx.Err()
 	})
 	switch {
 	case ran:
@@ -140,12 +129,15 @@ func ExampleJob_Run() {
 	default:
 		fmt.Println("did not run:", err)
 	}
-	// Output: ran here: <nil>
+	// Output:
+	// writing the report
+	// ran here: <nil>
 }
 
 func ExampleJob_RunAt() {
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	work := func(context.Context, *redlock.Lock) error { return nil }
 
 	backup := recipes.Job{Manager: m, Name: "backup"}
@@ -158,8 +150,9 @@ func ExampleJob_RunAt() {
 }
 
 func ExampleJob_RunKey() {
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	work := func(context.Context, *redlock.Lock) error { return nil }
 
 	invoices := recipes.Job{Manager: m, Name: "invoices", Retention: 60 * 24 * time.Hour}
@@ -173,8 +166,9 @@ func ExampleJob_RunKey() {
 }
 
 func ExampleOnce_Run() {
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	_, _ = m.TryLock(ctx, "report") // the previous run
 
 	hourly := recipes.Once{Manager: m, Name: "report", Period: time.Hour}
@@ -185,16 +179,14 @@ func ExampleOnce_Run() {
 
 func ExampleOnce_Do() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
-	writeReport := func(context.Context) error {
-		fmt.Println("writing the report")
-		return nil
-	}
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	hourly := recipes.Once{Manager: m, Name: "report", Period: time.Hour}
 	ran, err := hourly.Do(ctx, func(ctx context.Context, _ *redlock.Lock) error {
-		return writeReport(ctx)
+		fmt.Println("writing the report")
+		return ctx.Err()
 	})
 	fmt.Println(ran, err) // false and nil on the other machines
 	// Output:
@@ -204,13 +196,13 @@ func ExampleOnce_Do() {
 
 func ExampleDoAll() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
-	transfer := context.Context.Err
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	accounts := []string{"account:7", "account:3"}
 	err := recipes.DoAll(ctx, m, accounts, func(ctx context.Context, _ *recipes.Group) error {
-		return transfer(ctx) // ctx is canceled if either lock is lost
+		return ctx.Err() // transfer here; ctx is canceled if either lock is lost
 	})
 	fmt.Println("transferred:", err)
 	// Output:
@@ -219,8 +211,9 @@ func ExampleDoAll() {
 
 func ExampleLockAll() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	group, err := recipes.LockAll(ctx, m, []string{"account:7", "account:3"})
 	if err != nil {
@@ -235,8 +228,9 @@ func ExampleLockAll() {
 
 func ExampleGroup_Locks() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	group, err := recipes.LockAll(ctx, m, []string{"account:7", "account:3"})
 	if err != nil {
@@ -254,8 +248,9 @@ func ExampleGroup_Locks() {
 
 func ExampleGroup_Err() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	group, err := recipes.LockAll(ctx, m, []string{"account:7", "account:3"})
 	if err != nil {
@@ -273,8 +268,9 @@ func ExampleGroup_Err() {
 
 func ExampleGroup_Context() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	group, err := recipes.LockAll(ctx, m, []string{"account:7", "account:3"})
 	if err != nil {
@@ -292,8 +288,9 @@ func ExampleGroup_Context() {
 
 func ExampleGroup_Unlock() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	group, err := recipes.LockAll(ctx, m, []string{"account:7", "account:3"})
 	if err != nil {
@@ -309,8 +306,9 @@ func ExampleGroup_Unlock() {
 
 func ExampleNewSemaphore() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	exports, err := recipes.NewSemaphore(m, "export", 2)
 	if err != nil {
@@ -329,8 +327,9 @@ func ExampleNewSemaphore() {
 
 func ExampleSemaphore_TryAcquire() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	exports, err := recipes.NewSemaphore(m, "export", 2)
 	if err != nil {
@@ -350,8 +349,9 @@ func ExampleSemaphore_TryAcquire() {
 
 func ExampleSemaphore_Acquire() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	exports, err := recipes.NewSemaphore(m, "export", 2)
 	if err != nil {
@@ -371,9 +371,9 @@ func ExampleSemaphore_Acquire() {
 
 func ExampleSemaphore_Do() {
 	// Setup: three in-memory nodes.
-	ctx, m, cleanup := inMemory()
-	defer cleanup()
-	export := context.Context.Err
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	exports, err := recipes.NewSemaphore(m, "export", 2)
 	if err != nil {
@@ -381,7 +381,7 @@ func ExampleSemaphore_Do() {
 		return
 	}
 	err = exports.Do(ctx, func(ctx context.Context, _ *redlock.Lock) error {
-		return export(ctx) // at most two at a time, across all processes
+		return ctx.Err() // export here; at most two processes do at a time
 	})
 	fmt.Println("exported:", err)
 	// Output:

@@ -55,8 +55,8 @@
 // Test for these errors with [errors.Is]:
 //
 //   - [ErrTaken]: another owner holds the lock. Retry later or skip the work.
-//   - [ErrAlreadyHeld]: the lock is held with the token passed to [WithToken],
-//     possibly by an earlier run. Call [Manager.Resume] to recover it.
+//   - [ErrAlreadyHeld]: the call is nested in its own lock, or the lock has the
+//     token passed to [WithToken]. Do not nest, or call [Manager.Resume].
 //   - [ErrNoQuorum]: too few nodes replied to decide the outcome. Check the
 //     nodes; the error lists those that failed and why.
 //   - [ErrExpired]: the lock expired before it was extended or released. Stop
@@ -65,8 +65,8 @@
 //     nodes lost their data. Stop the work.
 //   - [ErrReleased]: the lock was released or its Manager was closed. No action
 //     is needed.
-//   - [ErrNotHeld]: matches the previous three errors, and a Resume that finds
-//     no quorum storing the token. Stop the work, or acquire the lock again.
+//   - [ErrNotHeld]: each of the previous three errors matches it, as does that of
+//     a Resume that finds no lock. Stop the work, or acquire the lock again.
 //   - [ErrReleaseFailed]: the function of Do ran, but the release failed. Do not
 //     repeat the work.
 //   - [ErrNoExpiry]: a lock acquired with [WithNoExpiry] cannot be extended.

@@ -17,6 +17,10 @@ var (
 
 	// ErrAlreadyHeld means that the resource is held by the caller itself: with the token that it
 	// gave, or by the lock from which its context derives. It also matches ErrTaken.
+	//
+	// A nested call is recognized only through the contexts of package context that pass on
+	// cancellation. WithoutCancel hides it, and so does a type of your own around a context
+	// from WithTimeout or WithCancel. The call then waits like any other.
 	ErrAlreadyHeld error = &wrappedError{"redlock: already held", ErrTaken}
 
 	// ErrNoQuorum means that too few nodes replied in time to decide the outcome.

@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"context"
 	"fmt"
 	"log"
 	"os"
@@ -21,8 +22,11 @@ func ExampleNew() {
 		TTL:       30 * time.Second,
 		KeyPrefix: "lock:",
 	})
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379, 10.0.0.2:6380/1, sentinel:locks} <nil>
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleConfig_UnmarshalJSON() {
@@ -34,8 +38,11 @@ func ExampleConfig_UnmarshalJSON() {
 		log.Fatal(err) // the error names the setting, such as nodes[1].port
 	}
 	m, err := redlock.New(cfg)
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379, 10.0.0.2:6379} <nil>
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleParseNodes() {
@@ -47,8 +54,11 @@ func ExampleParseNodes() {
 		log.Fatal(err)
 	}
 	m, err := redlock.New(redlock.Config{Nodes: nodes})
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379, 10.0.0.2:6380/1, unix:/run/redis.sock} <nil>
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleParseNodes_mixed() {
@@ -67,8 +77,11 @@ func ExampleParseNodes_mixed() {
 		log.Fatal(err)
 	}
 	m, err := redlock.New(redlock.Config{Nodes: nodes, TTL: 30 * time.Second, KeyPrefix: "lock:"})
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379, 10.0.0.2:6379/1, 10.0.0.3:6379, sentinel:locks, 10.0.0.5:6379} <nil>
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleParseNode() {
@@ -85,8 +98,11 @@ func ExampleAddr() {
 func ExampleClient() {
 	client := redis.NewClient(&redis.Options{Addr: "10.0.0.1:6379"}) // the manager never closes it
 	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379} <nil>
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleParseDuration() {

@@ -13,68 +13,62 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// holding is a database row that accepts writes only from the token that claimed it.
-type holding struct{ holder, text string }
-
-func (h *holding) claim(token string) { h.holder = token }
-
-func (h *holding) read() string { return h.text }
-
-func (h *holding) write(text, token string) bool {
-	if h.holder != token {
-		return false
-	}
-	h.text = text
-	return true
-}
-
-func ExampleLock_Token_claim() {
-	// Setup: three in-memory nodes and a second holder that claims the report concurrently.
-	m := inMemory(3)
-	report := &overtaken{}
-
+func ExampleLock_Context_inTime() {
+	// Setup: three in-memory nodes and a lock.
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	lock, err := m.TryLock(ctx, "report")
 	if err != nil {
-		fmt.Println(err)
-		return
+		log.Fatal(err)
 	}
-	report.claim(lock.Token()) // UPDATE reports SET holder = :token
-	text := report.read() + "one more line\n"
-	if !report.write(text, lock.Token()) { // UPDATE reports SET text = :text WHERE holder = :token
-		fmt.Println("another holder claimed the row; nothing was written")
-	}
-	// Output: another holder claimed the row; nothing was written
-}
-
-// overtaken is a holding that the next holder claims immediately after each read.
-type overtaken struct{ holding }
-
-func (o *overtaken) read() string {
-	defer o.claim("the next holder's token")
-	return o.holding.read()
-}
-
-func ExampleLock_Context_inTime() {
-	// Setup: three in-memory nodes, a lock, and a step that takes some time.
-	m := inMemory(3)
-	lock, err := m.TryLock(ctx, "account:7")
-	transfer := func(ctx context.Context) error { fmt.Println("in time:", ctx.Err() == nil); return nil }
 
 	within := lock.Context(ctx) // canceled when the lock is no longer held
 	if lock.Remaining() < 5*time.Second {
-		err = lock.Extend(within, 0) // 0 means the lock's own TTL
+		if err := lock.Extend(within, 0); err != nil { // 0 means the lock's own TTL
+			log.Fatal(err)
+		}
 	}
-	if err == nil {
-		err = transfer(within)
+	fmt.Println("there is time for the transfer:", within.Err() == nil)
+	// Output: there is time for the transfer: true
+}
+
+func ExampleWithFence() {
+	// Setup: three in-memory nodes.
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+
+	var highest uint64 // the resource stores this, and compares it atomically with each write
+	write := func(fence uint64) {
+		if fence < highest {
+			fmt.Println("rejected: another holder has written since")
+			return
+		}
+		highest = fence
+		fmt.Println("written")
 	}
-	fmt.Println("transferred:", err)
+
+	first, err := m.Lock(ctx, "report", redlock.WithFence())
+	if err != nil {
+		log.Fatal(err)
+	}
+	_ = first.Unlock(ctx) // or it expires while its holder is paused
+	second, err := m.Lock(ctx, "report", redlock.WithFence())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer second.Unlock(ctx)
+	write(second.Fence())
+	write(first.Fence())
 	// Output:
-	// in time: true
-	// transferred: <nil>
+	// written
+	// rejected: another holder has written since
 }
 
 func ExampleManager_Ping_atTheStart() {
 	// Setup: three in-memory nodes.
+	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
@@ -93,6 +87,7 @@ func ExampleManager_Ping_atTheStart() {
 
 func ExampleManager_Admit() {
 	// Setup: three new in-memory nodes and a manager with a restart guard.
+	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
@@ -116,37 +111,27 @@ func ExampleManager_Admit() {
 }
 
 func ExampleManager_Do_lost() {
-	// Setup: three in-memory nodes and a forced unlock at page 1.
-	m := inMemory(3)
-	importPage := func(ctx context.Context, page int) error {
-		fmt.Println("page", page)
-		if page == 1 {
-			_ = m.ForceUnlock(context.Background(), "import")
-			<-ctx.Done()
-		}
-		return ctx.Err()
-	}
+	// Setup: three in-memory nodes.
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
-	err := m.Do(ctx, "import", func(ctx context.Context, lock *redlock.Lock) error {
-		for page := range 1000 { // may take hours; Do renews the lock
-			if err := importPage(ctx, page); err != nil {
-				return err // ctx is canceled if the lock is lost
-			}
-		}
-		return nil
+	err := m.Do(ctx, "import", func(ctx context.Context, _ *redlock.Lock) error {
+		_ = m.ForceUnlock(context.Background(), "import") // as an operator might
+		<-ctx.Done()                                      // the work notices the loss
+		return ctx.Err()
 	})
 	if errors.Is(err, redlock.ErrNotHeld) {
 		fmt.Println("stopped: the lock is no longer held")
 	}
-	// Output:
-	// page 0
-	// page 1
-	// stopped: the lock is no longer held
+	// Output: stopped: the lock is no longer held
 }
 
 func ExampleManager_Lock_queue() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	var callers sync.WaitGroup
 	for page := range 3 {
@@ -167,32 +152,16 @@ func ExampleManager_Lock_queue() {
 	// printing page 2
 }
 
-// heldElsewhere returns a manager for three in-memory nodes on which another
-// manager holds the resources with the given owner and token.
-func heldElsewhere(owner, token string, resources ...string) *redlock.Manager {
-	q, err := redlocktest.Start(3)
-	if err != nil {
-		log.Fatal(err)
-	}
-	other, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second, Owner: owner})
-	if err != nil {
-		log.Fatal(err)
-	}
-	for _, resource := range resources {
-		opts := []redlock.LockOption{redlock.WithTTL(time.Minute)}
-		if token != "" {
-			opts = append(opts, redlock.WithToken(token))
-		}
-		if _, err := other.TryLock(context.Background(), resource, opts...); err != nil {
-			log.Fatal(err)
-		}
-	}
-	return q.Manager
-}
-
 func ExampleManager_Inspect() {
 	// Setup: three in-memory nodes and a lock held by another process.
-	m := heldElsewhere("worker-7", "", "report")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	other, _ := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second, Owner: "worker-7"})
+	defer other.Close(ctx)
+	if _, err := other.TryLock(ctx, "report", redlock.WithTTL(time.Minute)); err != nil {
+		log.Fatal(err)
+	}
 
 	state, err := m.Inspect(ctx, "report")
 	if err != nil {
@@ -211,7 +180,14 @@ func ExampleManager_Inspect() {
 
 func ExampleManager_Resume() {
 	// Setup: three in-memory nodes and a lock acquired before a restart.
-	m := heldElsewhere("", "import-42", "import")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	other, _ := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second})
+	defer other.Close(ctx)
+	if _, err := other.TryLock(ctx, "import", redlock.WithTTL(time.Minute), redlock.WithToken("import-42")); err != nil {
+		log.Fatal(err)
+	}
 
 	token := "import-42" // stable across restarts and unique to this process
 	lock, err := m.TryLock(ctx, "import", redlock.WithToken(token))
@@ -228,6 +204,7 @@ func ExampleManager_Resume() {
 
 func ExampleLock_Detach() {
 	// Setup: three in-memory nodes, a service, and a worker in another process.
+	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
@@ -264,7 +241,14 @@ func ExampleLock_Detach() {
 
 func ExampleManager_ForceUnlock() {
 	// Setup: three in-memory nodes and a lock held by another process.
-	m := heldElsewhere("worker-7", "", "report")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	other, _ := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second, Owner: "worker-7"})
+	defer other.Close(ctx)
+	if _, err := other.TryLock(ctx, "report", redlock.WithTTL(time.Minute)); err != nil {
+		log.Fatal(err)
+	}
 
 	if err := m.ForceUnlock(ctx, "report"); err != nil {
 		fmt.Println("forced unlock failed:", err)
@@ -281,7 +265,14 @@ func ExampleManager_ForceUnlock() {
 
 func ExampleManager_ForceUnlockAll() {
 	// Setup: three in-memory nodes and locks held by another process.
-	m := heldElsewhere("", "", "job:1", "job:2", "report")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	for _, resource := range []string{"job:1", "job:2", "report"} {
+		if _, err := m.TryLock(ctx, resource, redlock.WithTTL(time.Minute)); err != nil {
+			log.Fatal(err)
+		}
+	}
 
 	n, err := m.ForceUnlockAll(ctx, "job:") // also deletes strings under the prefix that are not locks
 	fmt.Println("deleted:", n)

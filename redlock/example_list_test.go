@@ -1,15 +1,29 @@
 package redlock_test
 
 import (
+	"context"
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/redlocktest"
 )
 
 func ExampleManager_List() {
 	// Setup: three in-memory nodes and locks held by another process.
-	m := heldElsewhere("worker-7", "", "job:2", "job:1", "report")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	other, _ := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second, Owner: "worker-7"})
+	defer other.Close(ctx)
+	for _, resource := range []string{"job:2", "job:1", "report"} {
+		if _, err := other.TryLock(ctx, resource, redlock.WithTTL(time.Minute)); err != nil {
+			log.Fatal(err)
+		}
+	}
 
 	listing, err := m.List(ctx, "job:")
 	if err != nil {
@@ -28,7 +42,14 @@ func ExampleManager_List() {
 
 func ExampleManager_ListAll() {
 	// Setup: three in-memory nodes and a lock that was acquired with WithToken.
-	m := heldElsewhere("", "import-42", "import")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	other, _ := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second})
+	defer other.Close(ctx)
+	if _, err := other.TryLock(ctx, "import", redlock.WithTTL(time.Minute), redlock.WithToken("import-42")); err != nil {
+		log.Fatal(err)
+	}
 
 	listing, err := m.ListAll(ctx, "")
 	if err != nil {
@@ -42,7 +63,9 @@ func ExampleManager_ListAll() {
 
 func ExampleManager_ForEachMaster() {
 	// Setup: three in-memory nodes.
-	m := heldElsewhere("", "")
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	err := m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
 		return client.Ping(ctx).Err()

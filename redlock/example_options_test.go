@@ -7,6 +7,7 @@ import (
 	"log"
 	"log/slog"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -16,7 +17,9 @@ import (
 
 func ExampleWithTTL() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
 	if err != nil {
@@ -28,7 +31,9 @@ func ExampleWithTTL() {
 
 func ExampleWithNoExpiry() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "migration", redlock.WithNoExpiry())
 	if err != nil {
@@ -40,7 +45,9 @@ func ExampleWithNoExpiry() {
 
 func ExampleWithMaxHold() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithMaxHold(time.Minute))
 	if err != nil {
@@ -53,7 +60,9 @@ func ExampleWithMaxHold() {
 
 func ExampleWithToken() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithToken("worker-7"))
 	if err != nil {
@@ -64,9 +73,28 @@ func ExampleWithToken() {
 	// Output: worker-7 true true
 }
 
+func ExampleWithOwnerNote() {
+	// Setup: three in-memory nodes.
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+
+	if _, err := m.TryLock(ctx, "deploy", redlock.WithOwnerNote("version 7")); err != nil {
+		log.Fatal(err)
+	}
+	state, err := m.Inspect(ctx, "deploy") // Owner is like "web-1:815 (version 7)"
+	fmt.Println(strings.HasSuffix(state.Owner, " (version 7)"), err)
+	// Output: true <nil>
+}
+
 func ExampleWithWait() {
 	// Setup: three in-memory nodes and a holder.
-	m, _ := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	if _, err := m.TryLock(ctx, "report"); err != nil {
+		log.Fatal(err)
+	}
 
 	err := m.Do(ctx, "report", func(context.Context, *redlock.Lock) error {
 		return nil // may take longer than the wait
@@ -85,7 +113,12 @@ func ExampleWaitLimit() {
 
 func ExampleWithAttempts() {
 	// Setup: three in-memory nodes and a holder.
-	m, _ := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	if _, err := m.TryLock(ctx, "report"); err != nil {
+		log.Fatal(err)
+	}
 
 	_, err := m.Lock(ctx, "report", redlock.WithAttempts(2)) // includes the first attempt
 	fmt.Println(errors.Is(err, redlock.ErrTaken))
@@ -94,7 +127,12 @@ func ExampleWithAttempts() {
 
 func ExampleWithBackoff() {
 	// Setup: three in-memory nodes and a holder.
-	m, _ := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	if _, err := m.TryLock(ctx, "report"); err != nil {
+		log.Fatal(err)
+	}
 
 	pauses := func(attempt int) time.Duration {
 		fmt.Println("pause", attempt)
@@ -110,7 +148,9 @@ func ExampleWithBackoff() {
 
 func ExampleWithPermits() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	for range 3 {
 		_, err := m.TryLock(ctx, "export", redlock.WithPermits(2))
@@ -124,7 +164,9 @@ func ExampleWithPermits() {
 
 func ExampleWithShared() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	err := m.Do(ctx, "catalog", func(ctx context.Context, _ *redlock.Lock) error {
 		fmt.Println("reading") // other readers may be here too, but no writer
@@ -138,7 +180,9 @@ func ExampleWithShared() {
 
 func ExampleWithoutBarging() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithoutBarging())
 	if errors.Is(err, redlock.ErrTaken) {
@@ -151,7 +195,9 @@ func ExampleWithoutBarging() {
 
 func ExampleWithCarry() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithCarry("request 17"))
 	if err != nil {
@@ -163,7 +209,9 @@ func ExampleWithCarry() {
 
 func ExampleLock_Carry() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	if _, err := m.TryLock(ctx, "report", redlock.WithCarry("request 17")); err != nil {
 		log.Fatal(err)
@@ -176,7 +224,9 @@ func ExampleLock_Carry() {
 
 func ExampleWithIgnoreReleaseError() {
 	// Setup: three in-memory nodes and work that loses its lock.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 	work := func(ctx context.Context, lock *redlock.Lock) error {
 		return m.ForceUnlock(context.WithoutCancel(ctx), lock.Resource())
 	}
@@ -208,6 +258,7 @@ func ExampleWithLogger() {
 
 func ExampleWithHooks() {
 	// Setup: three in-memory nodes.
+	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
@@ -244,7 +295,11 @@ func ExampleWithHooks() {
 
 func ExampleQuorumError() {
 	// Setup: three in-memory nodes, two of which have stopped.
-	m := inMemory(3, 1, 2)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	q.StopNode(1)
+	q.StopNode(2)
 
 	_, err := m.TryLock(ctx, "report")
 	var votes *redlock.QuorumError

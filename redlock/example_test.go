@@ -16,31 +16,6 @@ import (
 // A paragraph that begins with "Setup:" prepares an example. The manual quotes
 // examples without it.
 
-var ctx = context.Background()
-
-// inMemory returns a manager for n in-memory nodes and stops the given ones. The
-// others run until the process exits.
-func inMemory(n int, stopped ...int) *redlock.Manager {
-	q, err := redlocktest.Start(n)
-	if err != nil {
-		log.Fatal(err)
-	}
-	for _, i := range stopped {
-		q.StopNode(i)
-	}
-	return q.Manager
-}
-
-// taken returns a manager for three in-memory nodes and its lock on "report".
-func taken(opts ...redlock.LockOption) (*redlock.Manager, *redlock.Lock) {
-	m := inMemory(3)
-	lock, err := m.TryLock(ctx, "report", opts...)
-	if err != nil {
-		log.Fatal(err)
-	}
-	return m, lock
-}
-
 func Example() {
 	ctx := context.Background()
 	client := redis.NewClient(&redis.Options{Addr: "localhost:6379"}) // your go-redis client
@@ -57,41 +32,60 @@ func Example() {
 }
 
 func Example_quorum() {
-	m, err := redlock.Open("redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3")
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379, 10.0.0.2:6379, 10.0.0.3:6379} <nil>
+	m, err := redlock.New(redlock.Config{
+		Nodes: []redlock.Node{
+			redlock.Addr("10.0.0.1", 6379),
+			redlock.Addr("10.0.0.2", 6379),
+			{Host: "10.0.0.3", Username: "locker", Password: "secret", TLS: true},
+		},
+		KeyPrefix: "lock:",
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleOpen() {
 	m, err := redlock.Open("redis://10.0.0.1", "redis://10.0.0.2:6380/1", "unix:///run/redis.sock")
-	fmt.Println(m, err)
-	// Output: redlock.Manager{10.0.0.1:6379, 10.0.0.2:6380/1, unix:/run/redis.sock} <nil>
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	// Output:
 }
 
 func ExampleManager_Do() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	err := m.Do(ctx, "invoice:42", func(ctx context.Context, lock *redlock.Lock) error {
 		fmt.Println("sending", lock.Resource()) // pass ctx to every call made here
 		return ctx.Err()
-	})
+	}, redlock.WithWait(30*time.Second))
 	switch {
+	case errors.Is(err, redlock.ErrReleaseFailed):
+		fmt.Println("the function has run, but the release failed:", err)
 	case errors.Is(err, redlock.ErrTaken):
-		fmt.Println("still held by another process when ctx was done")
+		fmt.Println("still held by another process after the wait")
 	case errors.Is(err, redlock.ErrNoQuorum):
-		fmt.Println("no quorum:", err)
+		fmt.Println("too few nodes replied:", err)
 	case errors.Is(err, redlock.ErrNotHeld):
 		fmt.Println("the lock expired or was lost during the work:", err)
 	case err != nil:
-		fmt.Println("not sent:", err)
+		fmt.Println("the function has failed:", err)
 	}
 	// Output: sending invoice:42
 }
 
 func ExampleManager_TryLock() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
 	switch {
@@ -111,7 +105,9 @@ func ExampleManager_TryLock() {
 
 func ExampleManager_Lock() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	waiting, cancel := context.WithTimeout(ctx, 5*time.Second)
 	lock, err := m.Lock(waiting, "report") // waits up to 5s
@@ -126,16 +122,28 @@ func ExampleManager_Lock() {
 
 func ExampleManager_Extend() {
 	// Setup: three in-memory nodes and a lock.
-	m, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
-	err := m.Extend(ctx, lock, time.Minute) // the same as lock.Extend(ctx, time.Minute)
+	err = m.Extend(ctx, lock, time.Minute) // the same as lock.Extend(ctx, time.Minute)
 	fmt.Println(lock.Remaining() > 50*time.Second, err)
 	// Output: true <nil>
 }
 
 func ExampleManager_Unlock() {
 	// Setup: three in-memory nodes and a lock.
-	m, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	fmt.Println(m.Unlock(ctx, lock)) // the same as lock.Unlock(ctx)
 	// Output: <nil>
@@ -143,7 +151,12 @@ func ExampleManager_Unlock() {
 
 func ExampleManager_IsLocked() {
 	// Setup: three in-memory nodes and a holder.
-	m, _ := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	if _, err := m.TryLock(ctx, "report"); err != nil {
+		log.Fatal(err)
+	}
 
 	locked, err := m.IsLocked(ctx, "report") // by any holder
 	fmt.Println(locked, err)
@@ -152,7 +165,12 @@ func ExampleManager_IsLocked() {
 
 func ExampleManager_Held() {
 	// Setup: three in-memory nodes and a lock.
-	m, _ := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	if _, err := m.TryLock(ctx, "report"); err != nil {
+		log.Fatal(err)
+	}
 
 	for _, lock := range m.Held() {
 		fmt.Println(lock.Resource())
@@ -162,7 +180,9 @@ func ExampleManager_Held() {
 
 func ExampleManager_Ping() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	if err := m.Ping(ctx); err != nil {
 		log.Fatal(err) // for example, a wrong password, a replica or no quorum
@@ -173,18 +193,26 @@ func ExampleManager_Ping() {
 
 func ExampleManager_Close() {
 	// Setup: three in-memory nodes and a lock.
-	m, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	closing, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	err := m.Close(closing)
+	err = m.Close(closing)
 	fmt.Println(err, lock.Err())
 	// Output: <nil> redlock: released
 }
 
 func ExampleLock_Extend() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
 	if err != nil {
@@ -206,17 +234,29 @@ func ExampleLock_Extend() {
 
 func ExampleLock_ExtendBy() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken(redlock.WithTTL(30 * time.Second))
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	before := lock.Until()
-	err := lock.ExtendBy(ctx, time.Minute)
+	err = lock.ExtendBy(ctx, time.Minute)
 	fmt.Println(lock.Until().Sub(before) >= time.Minute, err)
 	// Output: true <nil>
 }
 
 func ExampleLock_Unlock() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	fmt.Println(lock.Unlock(ctx))
 	fmt.Println(lock.Unlock(ctx))
@@ -227,7 +267,13 @@ func ExampleLock_Unlock() {
 
 func ExampleLock_IsHeld() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	held, err := lock.IsHeld(ctx) // queries the nodes; Valid does not
 	fmt.Println(held, err)
@@ -236,7 +282,13 @@ func ExampleLock_IsHeld() {
 
 func ExampleLock_Valid() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	before := lock.Valid()
 	_ = lock.Unlock(ctx)
@@ -246,7 +298,13 @@ func ExampleLock_Valid() {
 
 func ExampleLock_Until() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken(redlock.WithTTL(10 * time.Second))
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(10*time.Second))
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	// The validity excludes 1% of the TTL plus 2ms to allow for clock drift.
 	fmt.Println(time.Until(lock.Until()) < 9900*time.Millisecond)
@@ -255,7 +313,13 @@ func ExampleLock_Until() {
 
 func ExampleLock_Remaining() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken(redlock.WithTTL(time.Minute))
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(time.Minute))
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	if lock.Remaining() > 5*time.Second {
 		fmt.Println("time enough for one more page")
@@ -265,7 +329,9 @@ func ExampleLock_Remaining() {
 
 func ExampleLock_Done() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.Lock(ctx, "report", redlock.WithTTL(500*time.Millisecond), redlock.WithWait(time.Minute))
 	if err != nil {
@@ -283,7 +349,13 @@ func ExampleLock_Done() {
 
 func ExampleLock_Err() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	fmt.Println(lock.Err())
 	_ = lock.Unlock(ctx)
@@ -295,7 +367,13 @@ func ExampleLock_Err() {
 
 func ExampleLock_Context() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	working := lock.Context(ctx) // canceled when the lock is no longer held
 	fmt.Println(lock.Unlock(ctx))
@@ -308,7 +386,13 @@ func ExampleLock_Context() {
 
 func ExampleLock_Token() {
 	// Setup: three in-memory nodes and a lock.
-	m, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	state, err := m.Inspect(ctx, "report")
 	fmt.Println(state.Token == lock.Token(), err) // the nodes store the token
@@ -317,7 +401,13 @@ func ExampleLock_Token() {
 
 func ExampleLock_TTL() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	fmt.Println(lock.TTL()) // Config.TTL
 	// Output: 10s
@@ -325,7 +415,13 @@ func ExampleLock_TTL() {
 
 func ExampleLock_Resource() {
 	// Setup: three in-memory nodes and a lock.
-	_, lock := taken()
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
+	lock, err := m.TryLock(ctx, "report")
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	fmt.Println(lock.Resource())
 	// Output: report
@@ -333,7 +429,9 @@ func ExampleLock_Resource() {
 
 func ExampleWithAutoRenew() {
 	// Setup: three in-memory nodes.
-	m := inMemory(3)
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	ctx, m := context.Background(), q.Manager
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithAutoRenew())
 	if err != nil {

@@ -65,7 +65,7 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 // keys, so it is meant for operators rather than for each request. A lock that is acquired meanwhile may be missing.
 //
 // List avoids showing the application's data, so it may only count a lock from [WithToken] or from another
-// library in [Listing.Skipped]; [Manager.ListAll] reports those too. The rules are in docs/operations.md.
+// library in [Listing.Skipped]; [Manager.ListAll] reports those too. See "Listing locks" in docs/operations.md.
 //
 // The nodes that fail are in [Listing.Failed]. If the others are no majority, List returns what it has
 // found together with [ErrNoQuorum].

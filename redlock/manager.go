@@ -115,8 +115,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 // nodes replies.
 //
 // The error matches [ErrTaken] if the resource is held, and [ErrNoQuorum] if too few nodes replied.
-// Locks are not reentrant: the error matches [ErrAlreadyHeld] if ctx derives from the
-// [Lock.Context] of the holder, or if the holder has the token given to [WithToken].
+// Locks are not reentrant: see [ErrAlreadyHeld].
 func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption) (*Lock, error) {
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).wait)
 }

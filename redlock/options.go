@@ -73,21 +73,12 @@ func WithOwnerNote(note string) LockOption {
 // WithToken acquires the lock with the given token instead of a random one. The token
 // has at most 512 bytes and no control characters.
 //
-// Nodes cannot tell two uses of a token apart, so prefer a token that is unique to each
-// acquisition. One manager may reuse a token at any time. Another may use it, even for an
-// attempt that fails, only once Unlock has returned nil or the lock's TTL has passed. A token that
-// the library generated must pass to another manager through [Lock.Detach] and [Manager.Resume].
+// The nodes cannot tell two uses of a token apart, so prefer one that is unique to each acquisition.
+// Another manager may use it only once Unlock has returned nil or the lock's TTL has passed.
+// If Unlock returns [ErrNoQuorum], call it again, because it is not retried in the background.
+// After [ErrAlreadyHeld], [Manager.Resume] takes over the lock.
 //
-// To protect the next user, the key is released only on nodes that have confirmed it. Keys left
-// on a minority are removed a few seconds after no majority is seen to have the token. Keys left on
-// a majority, by an Unlock or an attempt without replies, stay until they expire: call Unlock
-// again, or Resume after [ErrAlreadyHeld]. [Manager.Close] reports remaining keys.
-//
-// One window remains: if the network or a stalled server
-// delays a release, or the confirmation that causes it, until the next user of the token
-// has the key on that node, the release deletes that key. If that leaves the next user
-// without a majority, a third party can acquire the lock. The next user can be the same manager
-// only if the connection broke and the manager cannot kill it with CLIENT KILL.
+// "Reusing a token" in docs/safety.md describes the risk that remains.
 func WithToken(token string) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(token != "", "token", "must not be empty; omit WithToken for a random token")

@@ -11,20 +11,10 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-var ctx = context.Background()
-
-// start starts n nodes. Examples cannot call New, which needs a testing.TB.
-func start(n int) *redlocktest.Quorum {
-	q, err := redlocktest.Start(n)
-	if err != nil {
-		log.Fatal(err)
-	}
-	return q
-}
-
 // Do cancels the context of its function when the lock is lost.
 func Example() {
-	q := start(5) // in a test: redlocktest.New(t, 5)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(5) // in a test: redlocktest.New(t, 5)
 	defer q.Close()
 
 	err := q.Manager.Do(ctx, "import", func(ctx context.Context, lock *redlock.Lock) error {
@@ -43,6 +33,7 @@ func Example() {
 }
 
 func ExampleStart() {
+	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
@@ -58,7 +49,8 @@ func ExampleStart() {
 }
 
 func ExampleQuorum_Nodes() {
-	q := start(3)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(3)
 	defer q.Close()
 
 	// Simulate a second process with a different configuration.
@@ -76,7 +68,8 @@ func ExampleQuorum_Nodes() {
 }
 
 func ExampleQuorum_StopNode() {
-	q := start(3)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(3)
 	defer q.Close()
 
 	lock, err := q.Manager.TryLock(ctx, "report")
@@ -95,7 +88,8 @@ func ExampleQuorum_StopNode() {
 }
 
 func ExampleQuorum_StartNode() {
-	q := start(1)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(1)
 	defer q.Close()
 
 	first, err := q.Manager.TryLock(ctx, "report")
@@ -119,7 +113,8 @@ func ExampleQuorum_StartNode() {
 }
 
 func ExampleQuorum_PauseNode() {
-	q := start(5)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(5)
 	defer q.Close()
 
 	lock, err := q.Manager.TryLock(ctx, "report")
@@ -133,7 +128,8 @@ func ExampleQuorum_PauseNode() {
 }
 
 func ExampleQuorum_ResumeNode() {
-	q := start(1)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(1)
 	defer q.Close()
 
 	lock, err := q.Manager.TryLock(ctx, "report", redlock.WithTTL(time.Minute))
@@ -152,7 +148,8 @@ func ExampleQuorum_ResumeNode() {
 }
 
 func ExampleQuorum_Advance() {
-	q := start(3)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(3)
 	defer q.Close()
 
 	lock, err := q.Manager.TryLock(ctx, "report")
@@ -168,7 +165,8 @@ func ExampleQuorum_Advance() {
 }
 
 func ExampleQuorum_Close() {
-	q := start(3)
+	ctx := context.Background()
+	q, _ := redlocktest.Start(3)
 	lock, err := q.Manager.TryLock(ctx, "report")
 	if err != nil {
 		log.Fatal(err)

@@ -41,7 +41,7 @@ func newRunCommand(source *configSource) *cobra.Command {
 		Use:     "run [flags] NAME [--] COMMAND...",
 		Short:   "Run a command while holding a lock",
 		Long:    runHelp,
-		Example: "  redlock run -w 30 deploy -- ./deploy.sh\n  redlock run --every 1d backup -- ./backup.sh",
+		Example: "  redlock run -w 30 deploy -- ./deploy.sh\n  redlock run --every 1m backup -- ./backup.sh",
 		Args:    f.validate,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.flock.version {

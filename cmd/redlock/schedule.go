@@ -22,7 +22,7 @@ type scheduleFlags struct {
 }
 
 func (f *scheduleFlags) register(flags *pflag.FlagSet) {
-	flags.Var(&f.every, "every", "run on one machine in each `period` of the clock, in UTC")
+	flags.Var(&f.every, "every", "run on one machine in each `period` of the clock, in UTC; use 1m in a crontab")
 	flags.Var(&f.at, "at", "run on one machine for this scheduled `time`, in RFC 3339 or Unix seconds")
 	flags.Var(&f.id, "id", "run on one machine for this `key`")
 	flags.Var(&f.retention, "retention",

@@ -40,8 +40,7 @@ var withoutExample = map[string]string{
 	"UnmarshalJSON": "a decoder calls it, as in ExampleConfig_UnmarshalJSON",
 	"UnmarshalYAML": "a decoder calls it",
 
-	"Lock_Fence": "ExampleManager_Admit shows it",
-	"WithFence":  "ExampleManager_Admit shows it",
+	"Lock_Fence": "ExampleWithFence shows it",
 
 	"NewLocker":        "ExampleLocker shows it",
 	"Locker_Context":   "ExampleLocker shows it",
@@ -93,4 +92,18 @@ func runnableExamples(t *testing.T, pkg string) map[string]bool {
 		}
 	}
 	return operations
+}
+
+// An Example can be copied: it uses nothing that its file declares. So these files contain only Examples.
+func TestExamples_SelfContained(t *testing.T) {
+	t.Parallel()
+	declaration := regexp.MustCompile(`(?m)^(func|var|type|const) .*`)
+	for _, file := range glob(t, "*/example*_test.go") {
+		text := readFile(t, file)
+		for _, line := range declaration.FindAllString(text, -1) {
+			if strings.Contains(text, "\nfunc Example") && !strings.HasPrefix(line, "func Example") {
+				t.Errorf("%s has a helper: %s", file, line)
+			}
+		}
+	}
 }
