@@ -246,13 +246,16 @@ func TestRetries_Contention(t *testing.T) {
 	forEachMapping(t, append(redsyncMappings(), redislockMappings()...), func(t *testing.T, c mapping) {
 		b := newBench(t)
 		m := b.manager()
-		before := b.failures(c.hold, func() lockFunc { return c.peer(b.client) })
-		shared := b.failures(c.hold, func() lockFunc { return c.via(m) })
-		separate := b.failures(c.hold, func() lockFunc { return c.via(b.manager()) })
-		require.Between(t, "the peer's failures", before, 1, requests-1)
-		if max(shared, separate) > before {
-			t.Errorf("failures = %d with one manager and %d with a manager each, want at most %d", shared, separate, before)
+		peer := func() lockFunc { return c.peer(b.client) }
+		compare := func(name string, before, after int) {
+			require.Between(t, "the peer's failures", before, 1, requests-1)
+			require.Between(t, "failures with "+name, after, 0, before)
 		}
+		// A long-lived manager has connected and loaded the scripts, so it is compared with a peer that has too.
+		cold, warm := b.failures(c.hold, peer), b.failures(c.hold, peer)
+		b.failures(c.hold, func() lockFunc { return c.via(m) })
+		compare("one manager", warm, b.failures(c.hold, func() lockFunc { return c.via(m) }))
+		compare("a new manager each", cold, b.failures(c.hold, func() lockFunc { return c.via(b.manager()) }))
 	})
 }
 
