@@ -249,7 +249,7 @@ func (c leaderCheck) IsLeader(ctx context.Context) error {
 		e.report(fmt.Errorf("gocronredlock: %v was due during a shutdown, and the next leader has not run it", job))
 	case t.unmatched && g.history.neverRan(t, inPhase(ctx)):
 		e.report(fmt.Errorf("gocronredlock: %v was due, but the leader has not been seen to run it; "+
-			"every instance needs the same jobs", job))
+			"it may lack the job, be busy with it, or have another clock", job))
 	case errors.Is(err, redlock.ErrTaken):
 	case ctx.Err() != nil:
 		c.carrier.carry(job, t)

@@ -323,6 +323,7 @@ func TestElector_NoFalseReport(t *testing.T) {
 		start := func() *instance {
 			f.jobOptions = nil
 			in := f.start(0).add("phase", gocron.DurationJob(time.Minute), 0).add("long", everyMinute(), 150*time.Second)
+			in.add("every", gocron.CronJob("@every 1m", false), 0)
 			f.jobOptions = []gocron.JobOption{gocron.WithStartAt(gocron.WithStartImmediately())}
 			return in.add("immediate", everyMinute(), 0)
 		}

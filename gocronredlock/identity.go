@@ -92,8 +92,11 @@ func inPhase(ctx context.Context) bool {
 	if schedule.Kind() != reflect.Interface || schedule.IsNil() || immediate.Kind() != reflect.Bool {
 		return false
 	}
-	kind := schedule.Elem().Type().String()
-	return strings.HasSuffix(kind, "oneTimeJob") || !immediate.Bool() && !strings.Contains(kind, "duration")
+	definition := reflect.Indirect(schedule.Elem())
+	kind := definition.Type().Name()
+	relative := strings.HasPrefix(kind, "duration") ||
+		kind == "cronJob" && strings.Contains(definition.FieldByName("crontab").String(), "@every")
+	return kind == "oneTimeJob" || !immediate.Bool() && !relative
 }
 
 func (job identity) anonymous() bool { return job.name == "" }

@@ -20,9 +20,8 @@ const (
 // keyRetention is the default without a period. It outlasts a month, which is a common key.
 const keyRetention = 35 * 24 * time.Hour
 
-// maxEarly limits how long before its period a trigger of Run may come. Cron lines are a minute apart, so none
-// that is on time moves to another period.
-const maxEarly = 5 * time.Second
+// maxEarly limits how long before its period a trigger of Run may come. More would take late triggers for early ones.
+const maxEarly = 2 * time.Second
 
 const (
 	// minJobWait lets a caller with the same run set its mark, so that it is not taken for an earlier run.
@@ -73,8 +72,8 @@ type Job struct {
 	MarkManager *redlock.Manager
 }
 
-// Run runs the job for the current period, by this machine's clock. A call in the last tenth of a period,
-// and in its last five seconds at most, is an early trigger of the next one.
+// Run runs the job for the current period, by this machine's clock. A call up to two seconds early, or a
+// tenth of the period if that is less, counts for the next one.
 func (j Job) Run(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

@@ -368,7 +368,7 @@ func TestJob_EarlyTrigger(t *testing.T) {
 		j := periodic(time.Minute, n.manager())
 		start := time.Now().Truncate(time.Minute)
 		for i := 1; i <= 8; i++ {
-			offset := []time.Duration{-10 * time.Millisecond, 10 * time.Millisecond, -4 * time.Second, 50 * time.Second}[i%4]
+			offset := []time.Duration{-10 * time.Millisecond, 10 * time.Millisecond, -time.Second, 57 * time.Second}[i%4]
 			faketime.Sleep(time.Until(start.Add(time.Duration(i)*time.Minute + offset)))
 			wantStart(t, true)(j.Run(t.Context(), work(0)))
 			wantStart(t, false)(j.RunAt(t.Context(), start.Add(time.Duration(i)*time.Minute), fail))

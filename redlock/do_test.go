@@ -152,6 +152,8 @@ func TestDo_Nested(t *testing.T) {
 			for _, inner := range []context.Context{ctx, derive(ctx), r.mustLock(r.Manager, "b").Context(derive(ctx))} {
 				require.ErrorIs(t, r.Do(inner, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
 			}
+			wrapped := struct{ context.Context }{derive(ctx)} // the documented limit
+			require.NotErrorIs(t, r.Do(wrapped, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
 			for _, detached := range []context.Context{context.WithoutCancel(ctx), derive(context.WithoutCancel(ctx))} {
 				later.Go(func() {
 					if err := r.Do(detached, "a", count); err != nil {

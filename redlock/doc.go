@@ -68,7 +68,7 @@
 //   - [ErrNotHeld]: each of the previous three errors matches it, as does that of
 //     a Resume that finds no lock. Stop the work, or acquire the lock again.
 //   - [ErrReleaseFailed]: the function of Do ran, but the release failed. Do not
-//     repeat the work.
+//     repeat the work unless the function has failed too.
 //   - [ErrNoExpiry]: a lock acquired with [WithNoExpiry] cannot be extended.
 //     Remove the call.
 //   - [ErrClosed]: the Manager is closed. Keep it open until shutdown.

@@ -40,7 +40,8 @@ var (
 	ErrReleased error = &wrappedError{"redlock: released", ErrNotHeld}
 
 	// ErrReleaseFailed means that the function of Do has run, but the lock could not be released
-	// afterwards. The error also matches the cause, such as ErrNoQuorum. Do not repeat the work.
+	// afterwards. The error also matches the cause, such as ErrNoQuorum or ErrLost, and any error
+	// of the function. Without one, do not repeat the work.
 	ErrReleaseFailed = errors.New("redlock: release failed")
 
 	// ErrNoExpiry is returned for an attempt to extend a lock without expiry.

@@ -38,7 +38,6 @@ func Example_quorum() {
 			redlock.Addr("10.0.0.2", 6379),
 			{Host: "10.0.0.3", Username: "locker", Password: "secret", TLS: true},
 		},
-		KeyPrefix: "lock:",
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -67,14 +66,14 @@ func ExampleManager_Do() {
 		return ctx.Err()
 	}, redlock.WithWait(30*time.Second))
 	switch {
+	case errors.Is(err, redlock.ErrNotHeld):
+		fmt.Println("the lock expired or was lost during the work:", err)
 	case errors.Is(err, redlock.ErrReleaseFailed):
 		fmt.Println("the function has run, but the release failed:", err)
 	case errors.Is(err, redlock.ErrTaken):
 		fmt.Println("still held by another process after the wait")
 	case errors.Is(err, redlock.ErrNoQuorum):
 		fmt.Println("too few nodes replied:", err)
-	case errors.Is(err, redlock.ErrNotHeld):
-		fmt.Println("the lock expired or was lost during the work:", err)
 	case err != nil:
 		fmt.Println("the function has failed:", err)
 	}

@@ -75,7 +75,7 @@ func WithOwnerNote(note string) LockOption {
 //
 // The nodes cannot tell two uses of a token apart, so prefer one that is unique to each acquisition.
 // Another manager may use it only once Unlock has returned nil or the lock's TTL has passed.
-// If Unlock returns [ErrNoQuorum], call it again, because it is not retried in the background.
+// If Unlock returns [ErrNoQuorum], call it again.
 // After [ErrAlreadyHeld], [Manager.Resume] takes over the lock.
 //
 // "Reusing a token" in docs/safety.md describes the risk that remains.

@@ -41,6 +41,11 @@ func (r *runner) run(ctx context.Context) error {
 			return withStatus(r.failureStatus(err), err)
 		}
 	}
+	if r.flags.schedule.given() {
+		if missing, ok := errors.AsType[*job.ExecError](job.CheckShell(r.argv)); ok {
+			return withStatus(missing.ShellCode(), missing)
+		}
+	}
 	r.started = time.Now()
 	r.signals = make(chan os.Signal, 16)
 	signal.Notify(r.signals, job.Signals()...)
@@ -139,8 +144,8 @@ func (r *runner) conclude(ctx context.Context, err error) error {
 	case r.outcome != nil:
 		if err != nil && r.outcome.cause == nil {
 			logf("%v; the command has finished, but the release failed", err)
-		} else if errors.Is(err, recipes.ErrNotStarted) {
-			logf("%v", err) // it says if the mark could not be removed
+		} else if errors.Is(err, recipes.ErrNotStarted) && errors.Is(err, redlock.ErrNoQuorum) {
+			logf("%v", err) // it names a mark that could not be removed
 		}
 		return r.outcome
 	case ctx.Err() != nil:

@@ -7,6 +7,7 @@ import (
 )
 
 const (
+	msgTogether    = "; if it is in use, stop all processes before you change it"
 	msgPlaceholder = "contains a variable or a template, which is not expanded; write its value"
 	msgQuotes      = `contains quotation marks; enclose the value in one pair of straight quotes (")`
 )
@@ -14,6 +15,7 @@ const (
 var (
 	// hasPlaceholder matches ${A}, $(A), $A, %A%, {{A}}, #{A} and <%= A %>, but not the hash tag {a}.
 	hasPlaceholder  = regexp.MustCompile(`\$[{(]|\$[A-Z_]{2}|%[A-Z_]{2,}%|\{\{|#\{|<%`).MatchString
+	hasVariable     = regexp.MustCompile(`\$[a-zA-Z]|%[a-z_]{3,}%`).MatchString // too common in passwords for an address
 	hasQuotes       = regexp.MustCompile("^[\"'`]|[\\p{Pi}\\p{Pf}„‚]").MatchString
 	hasCurlyQuotes  = regexp.MustCompile(`[\p{Pi}\p{Pf}]`).MatchString
 	startsWithDash  = regexp.MustCompile(`^(-[^\s-]|[–—])`).MatchString
@@ -25,12 +27,12 @@ var (
 // accepts anything, so that a mistake would go unnoticed.
 func CheckLiteral(text, field string) error {
 	switch {
-	case hasPlaceholder(text), strings.HasPrefix(text, "$"):
-		return errorf(field, msgPlaceholder)
+	case hasPlaceholder(text), hasVariable(text):
+		return errorf(field, msgPlaceholder+msgTogether)
 	case hasQuotes(text):
-		return errorf(field, msgQuotes)
+		return errorf(field, msgQuotes+msgTogether)
 	case strings.TrimSpace(text) != text, strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return errorf(field, "contains an invisible character, or starts or ends with white space")
+		return errorf(field, "contains an invisible character, or starts or ends with white space"+msgTogether)
 	}
 	return nil
 }

@@ -34,8 +34,8 @@ func (b *nodeBuilder) validateSentinel() {
 	case len(n.Sentinels) == 0:
 		b.fail("sentinels", "list is empty; at least one address is required")
 	case n.Master == "":
-		b.fail("master", "missing master name, which Sentinel requires (several hosts in one URI are Sentinels); "+
-			"for independent nodes, repeat the scheme, as in redis://a,redis://b; "+"for a cluster, use redis+cluster://")
+		b.fail("master", "several hosts in one URI are Sentinels; for independent nodes, repeat the scheme, "+
+			"as in redis://a,redis://b; for a cluster, use redis+cluster://; for Sentinel, add the missing master name")
 	case strings.Contains(strings.ToLower(n.Master), "password="): // the name appears in logs
 		b.fail("master", "contains a password parameter; separate parameters with &")
 	case !isMasterName(n.Master):

@@ -208,7 +208,7 @@ func TestDoctor_ServerState(t *testing.T) {
 	require.NoError(t, client.BgSave(ctx).Err())
 	require.Eventually(t, func() error {
 		if err := client.Ping(ctx).Err(); !redis.HasErrorPrefix(err, "MISCONF") {
-			return fmt.Errorf("PING = %v, want MISCONF", err) //nolint:errorlint // it may be nil
+			return fmt.Errorf("PING = %w, want MISCONF", err)
 		}
 		return nil
 	})

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -57,35 +58,45 @@ func family(pid int) []int {
 	return all
 }
 
-// The job gets a signal once: if all processes get it, as from systemd, and if only those of this program do.
+// The job gets a signal once, whether all processes get it, as from systemd, or only some of its ancestors.
 func TestKeeper_SignalOnce(t *testing.T) {
-	isProgram := func(pid int) bool {
-		path, _ := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-		return filepath.Base(path) == "redlock"
+	type selection = func(all []int) []int
+	everyone := func(all []int) []int { return all }
+	named := func(names ...string) selection {
+		return func(all []int) []int {
+			return slices.DeleteFunc(all, func(pid int) bool {
+				name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+				return !slices.Contains(names, strings.TrimSpace(string(name)))
+			})
+		}
 	}
 	for name, c := range map[string]struct {
 		prefix   string
-		selected func(pid int) bool
+		selected selection
 	}{
-		"systemd":        {"", func(int) bool { return true }},
-		"systemd nested": {"redlock run outer -- ", func(int) bool { return true }},
-		"pidof":          {"", isProgram},
+		"systemd":        {"", everyone},
+		"systemd nested": {"redlock run outer -- ", everyone},
+		"pidof":          {"", named("redlock", "job-keeper")},
+		"children":       {"", named("job-keeper", "job-witness")},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBed(t, 1)
-			b.write("script", `trap 'echo term' TERM; trap 'echo usr1; exit' USR1; echo ready; while :; do read line; done`)
+			b.write("script", `trap 'echo term' TERM; trap 'echo hup' HUP; trap 'echo usr1; exit' USR1
+				echo ready; while :; do read line; done`)
 			p := b.start(c.prefix + "redlock run job -- sh script")
 			p.expect("ready")
-			for _, pid := range family(p.cmd.Process.Pid) {
-				if c.selected(pid) {
-					syscall.Kill(pid, syscall.SIGTERM)
-				}
+			for _, pid := range c.selected(family(p.cmd.Process.Pid)) {
+				syscall.Kill(pid, syscall.SIGTERM)
+				syscall.Kill(pid, syscall.SIGHUP) // as with SendSIGHUP=yes
 			}
-			p.expect("term")
-			p.signal(syscall.SIGUSR1) // it follows any SIGTERM that is forwarded
+			for !strings.Contains(p.output, "term") || !strings.Contains(p.output, "hup") {
+				require.Equal(t, "running", p.read(), true)
+			}
+			p.signal(syscall.SIGUSR1) // it follows any signal that is forwarded
 			p.expect("usr1")
 			p.status()
 			require.Equal(t, "number of SIGTERMs", strings.Count(p.output, "term"), 1)
+			require.Equal(t, "number of SIGHUPs", strings.Count(p.output, "hup"), 1)
 		})
 	}
 }

@@ -135,6 +135,10 @@ func TestSchedule_NotStarted(t *testing.T) {
 			b.run(run+"echo ran", 0, "ran")
 		}
 	}
+	for _, command := range []string{"-c 'no-such-program >log 2>&1'", "-c './missing a'", "-- sh -c missing"} {
+		b.run("redlock run --id 1 job "+command, 127, "failed to execute")
+	}
+	b.run("redlock run --id 2 job -c 'missing 2>/dev/null || echo ran'", 0, "ran")
 	b.run("redlock run --id 1 job -- sh -c 'exit 127'", 127)
 	b.run("redlock run --id 1 --skip-exit-code 9 job -- true", 9)
 }
@@ -180,8 +184,8 @@ func TestSchedule_DaylightSaving(t *testing.T) {
 // A trigger just before a period belongs to that period.
 func TestSchedule_EarlyTrigger(t *testing.T) {
 	b := newBed(t, 1)
-	// A period of about an hour that starts in four seconds. Periods count from the year 1.
-	start := time.Now().Add(4 * time.Second)
+	// A period of about an hour that starts in two seconds. Periods count from the year 1.
+	start := time.Now().Add(2 * time.Second)
 	hours := (start.Unix() - time.Time{}.Unix()) / 3600
 	period := time.Hour + start.Sub(start.Truncate(time.Hour))/time.Duration(hours)
 	run := fmt.Sprintf("redlock run --every %v --skip-exit-code 9 ", period)

@@ -66,13 +66,22 @@ func checkExecutable(path string) error {
 	return unix.Access(path, unix.X_OK)
 }
 
-// findProgram also finds the interpreter of a script, and the program that "#!/usr/bin/env" names.
+// findProgram also finds the interpreter of a script.
 func findProgram(program string) error {
-	var found string
-	if err := search(program, func(path string) error { found = path; return nil }); err != nil {
-		return err
+	var detail error
+	err := search(program, func(path string) error {
+		detail = findInterpreter(path)
+		return detail
+	})
+	if err != nil && detail != nil {
+		return detail
 	}
-	line, isScript := strings.CutPrefix(firstLine(found), "#!")
+	return err
+}
+
+// findInterpreter checks the program that a script names after "#!" or "#!/usr/bin/env".
+func findInterpreter(path string) error {
+	line, isScript := strings.CutPrefix(firstLine(path), "#!")
 	words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' }) // "\r" is not a separator
 	if !isScript || len(words) == 0 {
 		return nil

@@ -103,12 +103,13 @@ func (g *group) signal(sig syscall.Signal) { g.send(order{Signal: sig}) }
 func (g *group) forwardDelay() time.Duration { return g.witness.delay() }
 
 // forward passes on a signal that this process has received, unless the job has received it too.
-func (g *group) forward(sig syscall.Signal) {
+// It has if the signal has also reached both helpers, and the job is still in the same service.
+func (g *group) forward(sig syscall.Signal, echoed bool) {
 	if sig == syscall.SIGINT {
 		g.interrupted.Store(true)
 	}
 	switch {
-	case g.witness.saw(sig):
+	case g.witness.saw(sig) && echoed && inOwnCgroup(g.id):
 	case isStop(sig):
 		g.send(order{Signal: sig, Scope: askJob})
 	default:

@@ -81,7 +81,7 @@ func (g *group) signal(sig syscall.Signal) {
 	}
 }
 
-func (g *group) forward(sig syscall.Signal) { g.signal(sig) }
+func (g *group) forward(sig syscall.Signal, _ bool) { g.signal(sig) }
 
 func (*group) deferred() string { return "" }
 

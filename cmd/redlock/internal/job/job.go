@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -70,25 +71,27 @@ type supervisor struct {
 	until                  time.Time     // the end of the validity; frozen once cause is set
 	cause                  error         // why the job is being terminated, or nil
 
-	exitedAt, termAt, killedAt time.Time // of the command, the first SIGTERM and the first SIGKILL; zero before
-	announced                  bool      // the wait for remaining processes has been reported
-	forwarded                  receipt   // the last signal to forward
-	pending                    []receipt // the signals that wait for group.forwardDelay
-	stopping                   bool      // the job has been asked to stop
-	deferredAt                 time.Time // since when a forwarded signal is deferred for some process, or zero
+	exitedAt, termAt, killedAt time.Time  // of the command, the first SIGTERM and the first SIGKILL; zero before
+	announced                  bool       // the wait for remaining processes has been reported
+	receipts                   []*receipt // of the signals in the last echoWindow, and those that are not forwarded yet
+	stopping                   bool       // the job has been asked to stop
+	deferredAt                 time.Time  // since when a forwarded signal is deferred for some process, or zero
 }
 
 // A receipt records that a signal has arrived.
 type receipt struct {
-	signal   os.Signal
-	byKeeper bool
-	at       time.Time
+	signal    os.Signal
+	byKeeper  bool
+	at        time.Time
+	echoed    bool // both this process and the keeper have received it
+	forwarded bool
 }
 
 // echoes reports whether r and an earlier receipt stand for one signal. Whoever looks for this
 // program finds both this process and the keeper.
 func (r receipt) echoes(earlier receipt) bool {
-	return r.signal == earlier.signal && r.byKeeper != earlier.byKeeper && r.at.Sub(earlier.at) < echoWindow
+	return r.signal == earlier.signal && r.byKeeper != earlier.byKeeper && !earlier.echoed &&
+		r.at.Sub(earlier.at) < echoWindow
 }
 
 func (s *supervisor) killTime() time.Time { return s.until.Add(-s.killMargin) }
@@ -143,22 +146,30 @@ func isStop(sig syscall.Signal) bool {
 	return sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT
 }
 
+// receive notes a signal, which forwardDue then forwards.
 func (s *supervisor) receive(r receipt) {
-	if r.echoes(s.forwarded) {
+	s.stopping = s.stopping || isStop(r.signal.(syscall.Signal))
+	if i := slices.IndexFunc(s.receipts, func(earlier *receipt) bool { return r.echoes(*earlier) }); i >= 0 {
+		s.receipts[i].echoed = true
 		return
 	}
-	s.forwarded = r
-	sig := r.signal.(syscall.Signal)
-	s.stopping = s.stopping || isStop(sig)
-	s.record(sig)
-	s.pending = append(s.pending, r)
+	s.receipts = append(s.receipts, &r)
 }
 
 func (s *supervisor) forwardDue() {
-	for len(s.pending) > 0 && time.Since(s.pending[0].at) >= s.group.forwardDelay() {
-		s.group.forward(s.pending[0].signal.(syscall.Signal))
-		s.pending = s.pending[1:]
+	for _, r := range s.receipts {
+		if sig := r.signal.(syscall.Signal); !r.forwarded && time.Since(r.at) >= s.group.forwardDelay() {
+			r.forwarded = true
+			s.record(sig)
+			s.group.forward(sig, r.echoed)
+		}
 	}
+	isOver := func(r *receipt) bool { return r.forwarded && time.Since(r.at) > echoWindow }
+	s.receipts = slices.DeleteFunc(s.receipts, isOver)
+}
+
+func (s *supervisor) hasPending() bool {
+	return slices.ContainsFunc(s.receipts, func(r *receipt) bool { return !r.forwarded })
 }
 
 // signal sends sig to every process.
@@ -231,7 +242,7 @@ func (s *supervisor) limitRemaining() bool {
 			s.announced = true
 			s.job.Noticef("the command has exited; waiting for %s (--grace %v)", s.group.describe(), grace)
 		}
-	case len(s.pending) > 0, !s.deferredAt.IsZero(): // forwardDue and limitDeferral come first
+	case s.hasPending(), !s.deferredAt.IsZero(): // forwardDue and limitDeferral come first
 	case s.termAt.IsZero():
 		remaining := s.group.describe()
 		s.signal(syscall.SIGTERM)

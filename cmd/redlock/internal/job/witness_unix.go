@@ -92,3 +92,10 @@ func (w *witness) close() {
 		_ = w.shell.Wait() // fails if it has been reaped with the orphans
 	}
 }
+
+// inOwnCgroup reports false if a process has moved to another control group, as "su -" does.
+func inOwnCgroup(pid int) bool {
+	own, _ := os.ReadFile("/proc/self/cgroup")
+	other, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", pid))
+	return err != nil || string(other) == string(own)
+}
