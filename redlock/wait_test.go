@@ -98,7 +98,14 @@ func TestWait_ManyCallers(t *testing.T) {
 		})
 		return load
 	}
-	one, many := ask(1), ask(1000)
+	// Jitter spreads either count from 40 to 49, so their means are compared.
+	const runs = 6
+	var one, many int
+	for range runs {
+		one += ask(1)
+		many += ask(1000)
+	}
+	one, many = one/runs, many/runs
 	requireAtLeast(t, "commands for one waiter", one, 1)
 	require.Between(t, "commands for 1000 waiters", many, 1, one+5)
 }
