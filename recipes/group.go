@@ -52,16 +52,24 @@ func (g *Group) acquire(ctx context.Context, m *redlock.Manager, resources []str
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watched := 0 // the number of locks whose end cancels waiting
+	// A batch that meets a holder is wasted. After several in a row, more and more resources get none.
+	wasted, unbatched := 0, 0
 	for batch := len(resources); len(g.locks) < len(resources); {
-		missing := resources[len(g.locks):]
-		all, err := g.acquireFree(ctx, m, missing[:min(batch, len(missing))], opts)
-		if err != nil {
-			return err
+		if unbatched == 0 {
+			missing := resources[len(g.locks):]
+			all, err := g.acquireFree(ctx, m, missing[:min(batch, len(missing))], opts)
+			if err != nil {
+				return err
+			}
+			if all {
+				batch *= 2
+				wasted = 0
+				continue
+			}
+			wasted++
+			unbatched = wasted
 		}
-		if all {
-			batch *= 2
-			continue
-		}
+		unbatched--
 		for _, lock := range g.locks[watched:] {
 			context.AfterFunc(lock.Context(waiting), cancel)
 		}
