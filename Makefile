@@ -26,9 +26,6 @@ GO_TEST = $(GO) test -json -count=1 -shuffle=on -vet=off
 # Tests on real servers mostly wait, so more of them run at once than there are cores.
 ON_SERVERS = -parallel=16 -timeout=30m
 
-# The race detector skips the libraries inside the in-memory servers, which would take a third of its time.
-RACE = -race -gcflags=github.com/yuin/...=-race=false -gcflags=github.com/alicebob/...=-race=false
-
 # $(call suites,TARGET...) makes every target, even after a failure, and then prints the sum.
 suites = rm -f $(RESULTS); $(MAKE) --no-print-directory -k -j1 $(1); status=$$?; $(COUNTS) total && exit $$status
 
@@ -68,21 +65,21 @@ suite-cli: counts redis
 
 # A thousand periods would take minutes with the race detector.
 suite-race: counts
-	@$(call test_modules,$(PUBLISHED),$(RACE))
+	@$(call test_modules,$(PUBLISHED),-race)
 	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$' ./recipes -periods 1000
 
 # The integration tests run alone, because the other suites keep the processors busy with compiling.
 suite-full: counts servers
-	@cd test && $(COUNTS) run test/integration $(GO_TEST) $(RACE) -tags full $(ON_SERVERS) ./integration
+	@cd test && $(COUNTS) run test/integration $(GO_TEST) -race -tags full $(ON_SERVERS) ./integration
 
 suite-rest: counts servers
-	@cd test && $(COUNTS) run "rest of test" $(GO_TEST) $(RACE) -tags full $(ON_SERVERS) \
+	@cd test && $(COUNTS) run "rest of test" $(GO_TEST) -race -tags full $(ON_SERVERS) \
 		$$($(GO) list -tags full ./... | grep -v '/integration$$')
 
 # The S3 server is compiled first, so that this does not count against the timeout of the tests.
 suite-fencing: counts redis postgresql
 	@$(GO) -C examples/fencing tool -n versitygw >/dev/null
-	@$(call test_modules,examples/fencing,$(RACE))
+	@$(call test_modules,examples/fencing,-race)
 
 # The other targets use the minimum version, which go.mod requires.
 newest: servers ## Run the tests of the transports with the newest go-redis
