@@ -245,6 +245,62 @@ func TestSemaphore_Burst(t *testing.T) {
 	})
 }
 
+// The callers of a burst at a full semaphore join the queue, instead of surveying all permits one after another.
+func TestSemaphore_BurstWhenFull(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const permits, callers = 1000, 100
+		for i := range permits {
+			n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "another's", time.Hour) })
+		}
+		var surveys atomic.Int64
+		n.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
+			if len(c.Args) > permits {
+				surveys.Add(1)
+			}
+			return fakeredis.Action{}
+		})
+		s := semaphore(t, n.manager(), permits)
+		ctx := timeout(t, callers*roundTrip)
+		var waiters sync.WaitGroup
+		for range callers {
+			waiters.Go(func() { require.ErrorIs(t, errOf(s.Acquire(ctx)), redlock.ErrTaken) })
+		}
+		waiters.Wait()
+		require.Between(t, "surveys of all permits", surveys.Load(), 1, callers/5)
+	})
+}
+
+// A waiter that has lost a race for a permit still invites the others to the free ones.
+func TestSemaphore_InvitesAfterRace(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const permits = 16
+		for i := range permits {
+			n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "another's", time.Hour) })
+		}
+		n.each(func(node *fakeredis.Node) { node.Deny("exists") }) // any permit may be free, so every waiter tries
+		acquired := make(chan time.Time, permits)
+		for range permits {
+			s := semaphore(t, n.manager(), permits)
+			go func() {
+				if _, err := s.Acquire(t.Context()); err == nil {
+					acquired <- time.Now()
+				}
+			}()
+		}
+		faketime.Sleep(2 * time.Second)
+		n.each(func(node *fakeredis.Node) {
+			node.FailWith("exists", "")
+			for i := range permits {
+				node.Do("DEL", fmt.Sprint("s:", i))
+			}
+		})
+		first := require.Receive(t, "a permit", acquired)
+		for range permits - 1 {
+			require.Between(t, "time after the first permit", require.Receive(t, "a permit", acquired).Sub(first), 0, 4*roundTrip)
+		}
+	})
+}
+
 // A waiter does not spin on a permit that seems free but cannot be had.
 func TestSemaphore_SurveyDenied(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {

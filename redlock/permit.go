@@ -38,7 +38,7 @@ func (p anyPermit) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
 	case isInvited:
 		ended = search.Try(invited) || attempt.First && search.All()
 	case isReleased: // clients outside the queue race for it, so it is too early to leave
-		pool.attempt.Leave = nil
+		pool.attempt.MayLeaveEarly = false
 		ended = search.Try(released) || search.All()
 	case attempt.First:
 		ended = search.All()
@@ -71,20 +71,31 @@ func (p *permitPool) HeldHere(permit int) bool {
 	return p.a.m.held.get(permits.Key(p.a.opts.key, permit)) != nil
 }
 
-// Try leaves the queue at once, because a permit that seems free nearly always is. The next waiter then
-// looks for one a round trip sooner.
+// Try leaves the queue at once if it may, because a permit that seems free nearly always is. The next waiter
+// then looks for one a round trip sooner.
 func (p *permitPool) Try(permit int, spare []int) (taken bool) {
-	if leave := p.attempt.Leave; leave != nil {
-		p.attempt.Leave = nil
-		invitations := make([]string, len(spare))
-		for i, permit := range spare {
-			invitations[i] = strconv.Itoa(permit)
-		}
-		leave(invitations...)
+	if p.attempt.MayLeaveEarly {
+		p.leave(spare)
 	}
 	p.a.key = permits.Key(p.a.opts.key, permit)
 	p.outcome = p.a.tryKey(p.ctx, p.attempt.Turn)
+	if p.outcome.Verdict == wait.Acquired {
+		p.leave(spare)
+	}
 	return p.outcome.Verdict == wait.Taken
+}
+
+// leave leaves the queue, once, and invites the next waiters to the spare permits.
+func (p *permitPool) leave(spare []int) {
+	if p.attempt.Leave == nil {
+		return
+	}
+	invitations := make([]string, len(spare))
+	for i, permit := range spare {
+		invitations[i] = strconv.Itoa(permit)
+	}
+	p.attempt.Leave(invitations...)
+	p.attempt.Leave = nil
 }
 
 func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
@@ -93,10 +104,18 @@ func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	if p.attempt.First {
 		room = q.waiterSurveys
 	}
-	if p.a.m.interrupted(p.ctx) || room.Acquire(p.ctx, int64(len(candidates))) != nil {
+	size := int64(len(candidates))
+	switch {
+	case p.a.m.interrupted(p.ctx):
+		return nil, nil
+	case p.attempt.First || p.attempt.Last:
+		if room.Acquire(p.ctx, size) != nil {
+			return nil, nil
+		}
+	case !room.TryAcquire(size): // in a burst, it joins the queue, where the first waiter surveys for all
 		return nil, nil
 	}
-	defer room.Release(int64(len(candidates)))
+	defer room.Release(size)
 	keys := make([]string, len(candidates))
 	for i, permit := range candidates {
 		keys[i] = permits.Key(p.a.opts.key, permit)

@@ -44,9 +44,12 @@ type Attempt struct {
 	ReleasedKey string // with First: one of Resource.Keys that has just been released, or empty
 	ReadTTL     bool   // a failure is likely, and should report Outcome.Expiry
 
-	// Leave lets the next waiter go on, and sends one invitation to each of the next waiters. If the attempt
-	// fails after all, the caller returns to its place. It may be nil, and the caller then leaves after a success.
+	// Leave lets the next waiter go on, and sends one invitation to each of the next waiters. It is nil without a
+	// queue. If it is not called, the caller leaves after a success, and invites nobody.
 	Leave func(invitations ...string)
+
+	// MayLeaveEarly allows Leave before the outcome is known. After a failure, the caller returns to its place.
+	MayLeaveEarly bool
 
 	Turn *Turn // for the lock to keep until it ends; may be nil
 }

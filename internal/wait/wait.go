@@ -179,8 +179,9 @@ func (w *waiter) awaitTurn(at position) {
 		return
 	}
 	attempt := Attempt{First: first, Invitation: status.Invitation, ReleasedKey: status.ReleasedKey}
-	if !status.NoQueue && !w.hasLeft { // returning as the first counts as a wake-up, so it could spin
+	if !status.NoQueue {
 		attempt.Leave = w.leave
+		attempt.MayLeaveEarly = !w.hasLeft // returning as the first counts as a wake-up, so it could spin
 	}
 	w.try(attempt)
 	if first && w.outcome.Verdict == Taken {
