@@ -73,6 +73,7 @@ func (c *crowd) run(routes []string) error {
 		if err != nil {
 			return err
 		}
+		defer m.Close(context.Background()) // or canceled attempts could leave keys for the next crowd
 		for range *callers {
 			loops.Go(func() { c.loop(ctx, m) })
 		}
