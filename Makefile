@@ -38,7 +38,7 @@ test_modules = status=0; \
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
 .PHONY: suite-rest suite-fencing counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
-.PHONY: bench bench-matrix bench-contention bench-shared bench-deployments bench-recipes bench-check
+.PHONY: bench bench-matrix bench-contention bench-shared bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
@@ -168,7 +168,10 @@ bench-recipes: ## Measure a change of leader and a group of locks, and write tha
 	cd test && $(GO) test -run '^$$' -bench Recipes -benchtime 1x ./bench/report
 
 bench-check: redis ## Check the README's speedups, and compare with the previous release
-	cd test && $(GO) test -run '^$$' -bench . -benchtime 1x -timeout 30m ./bench/check
+	cd test && $(GO) test -run '^$$' -bench 'README|PreviousRelease' -benchtime 1x -timeout 30m ./bench/check
+
+bench-waiting: redis ## Compare contended locks and saturated semaphores with the previous release
+	cd test && $(GO) test -run '^$$' -bench 'ContendedLock|SaturatedSemaphore' -benchtime 1x -timeout 30m ./bench/check
 
 controls: ## Break the library in known ways, and check that the tests fail
 	test/controls/run.sh
