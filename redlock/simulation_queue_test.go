@@ -41,9 +41,10 @@ const (
 
 type progress struct {
 	*rig
-	seed                          uint64
-	permits                       int
-	kills, freezes, losesMessages bool
+	seed                       uint64
+	permits                    int
+	kills, freezes             bool
+	losesQueues, losesMessages bool
 
 	mu           sync.Mutex
 	waiting      map[*process]int // callers
@@ -58,7 +59,8 @@ func simulateProgress(t *testing.T, seed uint64) {
 	rng := simRand{rand.New(rand.NewPCG(seed, 1))}
 	p := &progress{
 		rig: newRig(t, simPick(rng, 1, 3, 5), redlock.Config{}), seed: seed,
-		permits: simPick(rng, 0, 0, 1, 3), kills: seed%3 == 1, freezes: seed%3 == 2, losesMessages: seed%2 == 1,
+		permits: simPick(rng, 0, 0, 1, 3), kills: seed%3 == 1, freezes: seed%3 == 2,
+		losesQueues: seed%2 == 1, losesMessages: seed%4 == 1,
 		waiting: make(map[*process]int), away: make(map[*process]bool), held: make(map[*redlock.Lock]bool),
 		usedAt: make(map[string]time.Time),
 	}
@@ -145,6 +147,9 @@ func (p *progress) acquired(lock *redlock.Lock) {
 	p.held[lock] = true
 	p.turns++
 	p.usedAt[lock.Resource()] = time.Now()
+	if p.losesMessages { // the limit is then for each handoff, and each takes any one of the free permits
+		p.restartLocked()
+	}
 }
 
 // harm kills or freezes a process after a while, for the rest of the run.
@@ -174,8 +179,11 @@ func (p *progress) harmNodes(ctx context.Context, rng simRand) {
 			minority = minority[1:]
 		}
 		simPick(rng, p.nodes...).SetMute(p.losesMessages && rng.chance(0.6))
-		if p.losesMessages && rng.chance(0.3) {
+		if p.losesQueues && rng.chance(0.3) {
 			each(p.nodes[len(p.nodes)/2:], deleteQueues)
+			if p.permits > 1 {
+				p.locked(p.restartLocked) // the limit counts from the last failure
+			}
 		}
 	}
 }
@@ -199,7 +207,7 @@ func (p *progress) check() {
 		wanted = wanted || callers > 0 && !p.away[proc]
 	}
 	limit := maxStall
-	if len(p.away) == 0 && !p.losesMessages && time.Now().After(p.excusedUntil) {
+	if len(p.away) == 0 && !p.losesQueues && time.Now().After(p.excusedUntil) {
 		limit = maxPromptStall
 	}
 	for _, key := range p.keys() {
