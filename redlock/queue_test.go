@@ -189,6 +189,17 @@ func TestQueue_FrozenBeforeImpatient(t *testing.T) {
 	})
 }
 
+// A waiter that joins behind a frozen one goes on when that one's lease ends, and not at its own first renewal.
+func TestQueue_JoinBehindFrozen(t *testing.T) {
+	t.Parallel()
+	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
+		enqueue(r, 1, opts...)[0].freeze()
+		const late = 800 * time.Millisecond
+		faketime.Advance(late)
+		handOver(r, held, enqueue(r, 1, opts...)[0], maxStall-late)
+	})
+}
+
 // If the queue is deleted under load, every caller keeps getting turns.
 func TestQueue_DeletedUnderLoad(t *testing.T) {
 	t.Parallel()

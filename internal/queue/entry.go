@@ -155,8 +155,8 @@ func (e *Entry) placeLocked(v *view, p node.Place) {
 		return
 	}
 	v.place = behind
-	// In a queue that is slow enough for renewals, a waiter ahead may be frozen. Any request after its lease removes it.
-	if expiry := time.Now().Add(p.NextExpiry + jitter(expiryJitter)); e.renewals > 1 && expiry.Before(e.renewAt) {
+	// A waiter ahead may be frozen. Any request after its lease removes it.
+	if expiry := time.Now().Add(p.NextExpiry + jitter(expiryJitter)); expiry.Before(e.renewAt) {
 		e.renewAt = expiry
 		e.signal()
 	}

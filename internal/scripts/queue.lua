@@ -16,7 +16,8 @@ if ttl == -2 and action ~= 'join' then
   return 0
 end
 local shared = ARGV[3] == 'shared'
-local low = shared and 0 or ARGV[3] * 1e12
+local permits = shared and '0' or ARGV[3]
+local low = permits * 1e12
 local high = low + 1e12
 
 -- remove returns whether the waiter was in the queue.
@@ -63,10 +64,12 @@ local function place()
   return rank and rank - offset or nil
 end
 
--- next_expiry returns when the first waiter's lease ends, or any lease in a suspect queue.
+-- next_expiry returns when to look for frozen waiters: when the first waiter's lease ends, or any lease in a
+-- suspect queue. A queue that moves needs no looking, so the first waiter's departure puts that off by a lease.
 local function next_expiry()
   if lease_end('!') == 0 then
-    return lease_end((at(0)))
+    local moved = lease_end('>' .. permits)
+    return moved > 0 and moved or lease_end((at(0)))
   end
   local from = redis.call('ZCOUNT', queue, 0, epoch - 1)
   return redis.call('ZRANGE', queue, from, from, 'WITHSCORES')[2]
@@ -98,7 +101,7 @@ if action == 'join' then
     wake(0, 'first')
     ahead = place()
   end
-  if ahead > 0 and ARGV[6] ~= '0' then
+  if ahead > 0 then
     expiry = next_expiry()
   end
   return {ticket, ahead, expiry - now, string.match(queue, '^(.-)redlock:{') or ''}
@@ -106,6 +109,9 @@ end
 
 if before then
   remove(me)
+end
+if before == 0 then
+  redis.call('ZADD', queue, now + lease, '~>' .. permits)
 end
 if ARGV[6] == 'readers' then
   local rank, waiter = 0, at(0)
