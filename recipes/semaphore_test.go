@@ -296,7 +296,8 @@ func TestSemaphore_InvitesAfterRace(t *testing.T) {
 		})
 		first := require.Receive(t, "a permit", acquired)
 		for range permits - 1 {
-			require.Between(t, "time after the first permit", require.Receive(t, "a permit", acquired).Sub(first), 0, 4*roundTrip)
+			next := require.Receive(t, "a permit", acquired)
+			require.Between(t, "time after the first permit", next.Sub(first), 0, 4*roundTrip)
 		}
 	})
 }

@@ -73,7 +73,8 @@ func (c *crowd) run(routes []string) error {
 		if err != nil {
 			return err
 		}
-		defer m.Close(context.Background()) // or canceled attempts could leave keys for the next crowd
+		// Otherwise canceled attempts could leave keys for the next crowd.
+		defer func() { _ = m.Close(context.Background()) }()
 		for range *callers {
 			loops.Go(func() { c.loop(ctx, m) })
 		}
