@@ -58,8 +58,10 @@ func TestDrop_Footprint(t *testing.T) {
 			usePerRequest(t, row.managers, row.node, func(*redlock.Manager) error { return nil })
 			require.Eventually(t, func() error {
 				// A pool may grow, and the runtime keeps the descriptors of the goroutines that have run at once.
-				allowed := footprint{start.goroutines, start.sockets + row.pooled, start.heap + 2<<20 + 200*row.managers}
 				now := s.footprint()
+				buffers := max(now.sockets-start.sockets, 0) * 2 * redis.DefaultPipelineBufferSize
+				heap := start.heap + buffers + 1536<<10 + 200*row.managers
+				allowed := footprint{start.goroutines, start.sockets + row.pooled, heap}
 				if now.goroutines > allowed.goroutines || now.sockets > allowed.sockets || now.heap > allowed.heap {
 					return fmt.Errorf("the process uses %+v, and started with %+v", now, start)
 				}
