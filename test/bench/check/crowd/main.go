@@ -10,7 +10,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -55,9 +54,8 @@ func main() {
 }
 
 func (c *crowd) run(routes []string) error {
-	ctx, stop := context.WithCancel(context.Background())
+	ctx, stop := context.WithTimeout(context.Background(), *warmUp+*length)
 	defer stop()
-	end := time.Now().Add(*warmUp + *length)
 	var loops sync.WaitGroup
 	var servers int
 	for i := range *managers {
@@ -84,34 +82,18 @@ func (c *crowd) run(routes []string) error {
 		defer c.mu.Unlock()
 		c.from = c.sampleLocked()
 	})
-	time.Sleep(time.Until(end))
-	to, err := c.lastSample()
-	if err != nil {
-		return err
+	<-ctx.Done()
+	c.mu.Lock()
+	to := c.sampleLocked()
+	if *permits == 0 { // a queue serves the distant managers in a row, so a part of a cycle is no fair sample
+		to = c.cycled
 	}
-	stop()
-	loops.Wait()
 	acquisitions := float64(to.acquisitions - c.from.acquisitions)
 	requests := float64(to.requests-c.from.requests) / float64(servers)
 	fmt.Println(acquisitions/to.at.Sub(c.from.at).Seconds(), requests/acquisitions, c.mostPassed)
+	c.mu.Unlock()
+	loops.Wait()
 	return nil
-}
-
-// lastSample ends the measurement. A lock's queue serves the distant managers in a row, so a part of a cycle is
-// no fair sample, and the measurement goes on until one cycle is complete.
-func (c *crowd) lastSample() (sample, error) {
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		c.mu.Lock()
-		now, cycled := c.sampleLocked(), c.cycled
-		c.mu.Unlock()
-		switch {
-		case *permits > 0:
-			return now, nil
-		case !cycled.at.IsZero():
-			return cycled, nil
-		}
-	}
-	return sample{}, errors.New("the managers completed no cycle in a minute")
 }
 
 func (c *crowd) sampleLocked() sample {
