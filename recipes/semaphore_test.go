@@ -183,26 +183,28 @@ func TestSemaphore_Saturated(t *testing.T) {
 	})
 }
 
+// occupy gives a range of the permits to a holder that never releases them.
+func (n *network) occupy(from, to int) {
+	for i := from; i < to; i++ {
+		n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "another's", time.Hour) })
+	}
+}
+
 // Neither finding a free permit nor waiting for one takes a request or a goroutine for each permit.
 func TestSemaphore_ManyPermits(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		const permits = 1000
-		occupy := func(from, to int) {
-			for i := from; i < to; i++ {
-				n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "another's", time.Hour) })
-			}
-		}
 		m := n.manager()
 		require.NoError(t, m.Ping(t.Context()))
 		s := semaphore(t, m, permits)
 		requests := func() int { return len(n.nodes[0].Commands()) }
-		occupy(0, permits/2)
+		n.occupy(0, permits/2)
 		before := requests()
 		for range 10 {
 			require.NoError(t, s.Do(t.Context(), work(0)))
 		}
 		require.Between(t, "requests for ten acquires and releases", requests()-before, 20, 50)
-		occupy(permits/2, permits)
+		n.occupy(permits/2, permits)
 		before, goroutines := requests(), runtime.NumGoroutine()
 		done := background(func() error { return s.Do(t.Context(), work(0)) })
 		faketime.Sleep(time.Second)
@@ -249,9 +251,7 @@ func TestSemaphore_Burst(t *testing.T) {
 func TestSemaphore_BurstWhenFull(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		const permits, callers = 1000, 100
-		for i := range permits {
-			n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "another's", time.Hour) })
-		}
+		n.occupy(0, permits)
 		var surveys atomic.Int64
 		n.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			if len(c.Args) > permits {
@@ -274,9 +274,7 @@ func TestSemaphore_BurstWhenFull(t *testing.T) {
 func TestSemaphore_InvitesAfterRace(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		const permits = 16
-		for i := range permits {
-			n.each(func(node *fakeredis.Node) { node.Set(fmt.Sprint("s:", i), "another's", time.Hour) })
-		}
+		n.occupy(0, permits)
 		n.each(func(node *fakeredis.Node) { node.Deny("exists") }) // any permit may be free, so every waiter tries
 		acquired := make(chan time.Time, permits)
 		for range permits {
