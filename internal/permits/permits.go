@@ -65,7 +65,8 @@ func (s *Search) Quick() (ended bool) {
 		}
 	}
 	if guessed := len(s.tried); s.Size > sampleSize {
-		if ended, _ = s.survey(s.shuffled()[:sampleSize]); ended || len(s.tried) > guessed {
+		ended, _ = s.survey(s.shuffled()[:sampleSize])
+		if ended || len(s.tried) > guessed {
 			return ended
 		}
 	}

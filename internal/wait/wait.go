@@ -267,7 +267,8 @@ func (w *waiter) sleep(until time.Time) {
 		changed = w.entry.Changed()
 	}
 	var due <-chan time.Time
-	if until = earlier(until, w.schedule.advance()); until != never {
+	until = earlier(until, w.schedule.advance())
+	if until != never {
 		d := time.Until(until)
 		if d <= 0 {
 			return

@@ -51,7 +51,8 @@ func CheckShell(argv []string) error {
 	err := Check(match[1])
 	if err != nil && !strings.Contains(match[1], "/") { // it may be a keyword, a built-in or a function
 		lookup := exec.Cmd{Args: []string{argv[0], "-c", `command -v "$0"`, match[1]}}
-		if lookup.Path, lookup.Err = exec.LookPath(argv[0]); !errors.As(lookup.Run(), new(*exec.ExitError)) {
+		lookup.Path, lookup.Err = exec.LookPath(argv[0])
+		if !errors.As(lookup.Run(), new(*exec.ExitError)) {
 			return nil
 		}
 	}
