@@ -428,7 +428,7 @@ func TestClient_NoReadTimeout(t *testing.T) {
 		useClient(r, redis.Options{ReadTimeout: -1})
 		for range 5 {
 			require.NoError(t, r.Do(t.Context(), "b", noWork))
-			dropConnections(r.nodes...)
+			each(r.nodes, (*fakeredis.Node).DropConnections)
 			_ = r.Do(t.Context(), "a", noWork)
 			faketime.Sleep(time.Minute)
 		}

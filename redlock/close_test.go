@@ -313,7 +313,7 @@ func TestClose_ReusedToken(t *testing.T) {
 // Silent Sentinels do not make a Close with a canceled context fail.
 func TestClose_SilentSentinels(t *testing.T) {
 	t.Parallel()
-	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 		requireMaster(r, 0)
 		for _, f := range fakes {
 			f.Pause()
@@ -504,7 +504,7 @@ func TestClose_DelayedAcquire(t *testing.T) {
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[0].Deny("client|kill")
 		r.connect()
-		dropConnections(r.nodes...)
+		each(r.nodes, (*fakeredis.Node).DropConnections)
 		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
 		require.ErrorContains(t, r.Close(t.Context()), "unconfirmed", nodeAddress(0))
 	})

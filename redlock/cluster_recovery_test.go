@@ -161,11 +161,11 @@ var clusterEvents = map[string]func(c *clusterRig){
 	"reset": func(c *clusterRig) { c.home.Master().KillClients() },
 	"silent-drop": func(c *clusterRig) {
 		for _, shard := range c.Shards() {
-			dropConnections(shard.Master())
+			shard.Master().DropConnections()
 		}
 	},
 	"paused-writes": func(c *clusterRig) {
-		unpause := pauseWrites(c.home.Master())
+		unpause := c.home.Master().PauseWrites()
 		faketime.Advance(outage)
 		unpause()
 	},
@@ -179,20 +179,28 @@ func (c *clusterRig) electReplica() {
 	c.home.Failover()
 }
 
-// Every kind of cluster node recovers from every routine event. See requireRecovery.
+// Every kind of cluster node recovers from every routine event. See requireRecovery. Package table has
+// the two usual kinds with the usual events.
 func TestCluster_Recovery(t *testing.T) {
 	t.Parallel()
 	for name, event := range clusterEvents {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				limit := recoveryTime
-				if c.kind.client && name == "frozen-master" { // the client may be loading its slot map from that master
-					limit += defaultReadTimeout
-				}
-				requireRecovery(t, c.net, c.newManagerVia, limit, func() { event(c) })
+		for kindName, kind := range clusterKinds {
+			usualKind := kindName == "seeds" || kindName == "client"
+			if usualKind && name != "moved-name" && name != "scaled-in" {
+				continue
+			}
+			limit := recoveryTime
+			if kind.client && name == "frozen-master" { // the client may be loading its slot map from that master
+				limit += defaultReadTimeout
+			}
+			t.Run(name+"/"+kindName, func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					c := newClusterRig(t, kind)
+					requireRecovery(t, c.net, c.newManagerVia, limit, func() { event(c) })
+				})
 			})
-		})
+		}
 	}
 }
 

@@ -298,7 +298,7 @@ func TestConnection_OnlyOne(t *testing.T) {
 func TestConnection_Replaced(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*rig){
-		"dropped": func(r *rig) { dropConnections(r.nodes...) },
+		"dropped": func(r *rig) { each(r.nodes, (*fakeredis.Node).DropConnections) },
 		"stalled": func(r *rig) {
 			each(r.nodes, (*fakeredis.Node).Pause)
 			time.AfterFunc(300*time.Millisecond, func() { each(r.nodes, (*fakeredis.Node).Resume) })

@@ -121,7 +121,7 @@ var nodeErrors = []errorCase{
 // ofSentinels is the error of a Ping of a master behind Sentinels with a fault.
 func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 	return func(t *testing.T) (err error) {
-		behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+		behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 			for _, f := range fakes {
 				fault(f.Node)
 			}

@@ -310,16 +310,16 @@ func (tr *transcript) ofSettings(r *rig) {
 func (tr *transcript) ofSentinel(t *testing.T) {
 	var mu sync.Mutex
 	var lines []string // guarded by mu
-	behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
+	behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 		fakes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			mu.Lock()
 			defer mu.Unlock()
 			lines = append(lines, wireLine(c))
-			return fakes[0].reply(c)
+			return fakes[0].Reply(c)
 		})
 		r.connect()
 		synctest.Wait()
-		fakes[0].OnCommand(fakes[0].reply) // what Close sends depends on a race with closing the connection
+		fakes[0].OnCommand(fakes[0].Reply) // what Close sends depends on a race with closing the connection
 	})
 	tr.title("a Sentinel, in no order")
 	slices.Sort(lines)

@@ -137,7 +137,7 @@ func TestPool_PausedWrites(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
-		unpause := pauseWrites(r.nodes[0])
+		unpause := r.nodes[0].PauseWrites()
 		stop := a.work(t.Context(), 100)
 		for range 80 {
 			faketime.Advance(100 * time.Millisecond)
@@ -186,7 +186,7 @@ func TestPool_DroppedConnections(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
 		a := newApplication(r, options)
 		a.fillPools(t.Context())
-		dropConnections(r.nodes...)
+		each(r.nodes, (*fakeredis.Node).DropConnections)
 		requireLockSoon(r, a.Manager)
 		start := time.Now()
 		var callers sync.WaitGroup
@@ -234,7 +234,7 @@ func TestPool_AllDead(t *testing.T) {
 				bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 					fillPool(r, useClient(r, redis.Options{}), idle)
 					l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-					dropConnections(r.nodes...)
+					each(r.nodes, (*fakeredis.Node).DropConnections)
 					if what == "do" {
 						require.NoError(t, r.Do(t.Context(), "b", noWork))
 						return

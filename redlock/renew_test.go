@@ -140,7 +140,7 @@ func TestRenew_DeadConnection(t *testing.T) {
 	onBothTransports(t, 1, func(t *testing.T, r *rig) {
 		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
 		faketime.Sleep(1100 * time.Millisecond)
-		dropConnections(r.nodes...)
+		each(r.nodes, (*fakeredis.Node).DropConnections)
 		faketime.Sleep(20 * time.Second)
 		require.NoError(t, l.Err())
 	})

@@ -209,7 +209,7 @@ func TestRepair_PausedWrites(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.nodes[2].Kill()
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		defer pauseWrites(r.nodes[1])()
+		defer r.nodes[1].PauseWrites()()
 		r.nodes[2].Start()
 		faketime.Advance(3 * lock.TTL())
 		require.NoError(t, lock.Err())

@@ -115,7 +115,13 @@ func onClients(t *testing.T, n int, f func(t *testing.T, r *rig)) {
 // newRig returns a rig for a test that is already in a bubble.
 func newRig(t *testing.T, n int, cfg redlock.Config, opts ...redlock.Option) *rig {
 	t.Helper()
-	r := &rig{t: t, net: fakeredis.NewNet()}
+	return newRigOn(t, fakeredis.NewNet(), n, cfg, opts...)
+}
+
+// newRigOn is like newRig for a network that has other servers.
+func newRigOn(t *testing.T, network *fakeredis.Net, n int, cfg redlock.Config, opts ...redlock.Option) *rig {
+	t.Helper()
+	r := &rig{t: t, net: network}
 	for i := range n {
 		r.nodes = append(r.nodes, r.net.Start(t, nodeAddress(i)))
 	}
@@ -380,16 +386,6 @@ func countCommands(n *fakeredis.Node, name string) int {
 // setRoundTrip sets the round-trip time to every node.
 func (r *rig) setRoundTrip(d time.Duration) {
 	each(r.nodes, func(n *fakeredis.Node) { n.SetDelay(d/2, d/2) })
-}
-
-// dropConnections makes the open connections silent, as a NAT that has forgotten them does.
-func dropConnections(nodes ...*fakeredis.Node) {
-	each(nodes, func(n *fakeredis.Node) {
-		dead := n.Conns()
-		n.OnCommand(func(c fakeredis.Command) fakeredis.Action {
-			return fakeredis.Action{Drop: slices.Contains(dead, c.Conn)}
-		})
-	})
 }
 
 // clearFaults makes node i reachable and prompt again.

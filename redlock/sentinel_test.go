@@ -3,8 +3,6 @@ package redlock_test
 import (
 	"fmt"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,81 +16,23 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// A fakeSentinel reports the master and the epoch that the test sets.
-type fakeSentinel struct {
-	*fakeredis.Node
-
-	mu     sync.Mutex
-	master int   // of the rig's nodes; guarded by mu
-	epoch  int   // guarded by mu
-	secret bool  // it does not report the epoch; guarded by mu
-	dead   []int // the connections that are silent; guarded by mu
-}
-
-// dropConnections makes the open connections silent.
-func (f *fakeSentinel) dropConnections() {
-	dead := f.Conns()
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.dead = dead
-}
-
-func (f *fakeSentinel) setMaster(master, epoch int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.master, f.epoch = master, epoch
-}
-
-func (f *fakeSentinel) reply(c fakeredis.Command) (a fakeredis.Action) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	host, port, _ := strings.Cut(nodeAddress(f.master), ":")
-	switch {
-	case slices.Contains(f.dead, c.Conn):
-		a.Drop = true
-	case c.Name != "SENTINEL":
-	case strings.EqualFold(c.Args[0], "SENTINELS"):
-		a.Reply = array()
-	case !strings.EqualFold(c.Args[0], "MASTER"):
-		a.Reply = array(host, port)
-	case f.secret:
-		a.Reply = "-NOPERM no permissions\r\n"
-	default:
-		a.Reply = array("name", "leader", "config-epoch", fmt.Sprint(f.epoch))
-	}
-	return a
-}
-
-// array is a reply of strings.
-func array(words ...string) string {
-	reply := fmt.Sprintf("*%d\r\n", len(words))
-	for _, word := range words {
-		reply += fmt.Sprintf("$%d\r\n%s\r\n", len(word), word)
-	}
-	return reply
-}
-
 var sentinelAddresses = []string{"10.0.1.1:26379", "10.0.1.2:26379", "10.0.1.3:26379"}
 
 // behindSentinels runs f with a manager on one master behind three Sentinels. They start by
 // reporting the first of two nodes.
-func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *rig, fakes []*fakeSentinel)) {
+func behindSentinels(t *testing.T, node redlock.Node, f func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		// The Sentinels outlive the rig. A failover client without one retries while it holds a mutex,
 		// and fake time stands still once another goroutine waits for that.
-		fakes := make([]*fakeSentinel, len(sentinelAddresses))
-		t.Cleanup(func() { each(fakes, (*fakeSentinel).Close) })
-		r := newRig(t, 2, redlock.Config{})
-		for i, address := range sentinelAddresses {
-			server, err := r.net.Add(address)
-			require.NoError(t, err)
-			fakes[i] = &fakeSentinel{Node: server}
-			fakes[i].SetMode("sentinel")
-			fakes[i].OnCommand(fakes[i].reply)
-			node.Sentinels = append(node.Sentinels, address)
+		network := fakeredis.NewNet()
+		var fakes []*fakeredis.Sentinel
+		for _, address := range sentinelAddresses {
+			fakes = append(fakes, network.StartSentinel(t, address, nodeAddress(0)))
 		}
-		node.Master = "leader"
+		r := newRigOn(t, network, 2, redlock.Config{})
+		node.Sentinels = sentinelAddresses
+		node.Master = fakeredis.MasterName
 		r.Manager = r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
 		f(t, r, fakes)
 	})
@@ -113,6 +53,11 @@ var sentinelKinds = map[string]func(*rig, dialer) redlock.Node{
 	},
 }
 
+// managerOn returns a manager whose only node is of the given kind.
+func managerOn(r *rig, node func(*rig, dialer) redlock.Node) *redlock.Manager {
+	return r.newManager(redlock.Config{Nodes: []redlock.Node{node(r, r.net.DialContext)}})
+}
+
 // requireMaster requires that a lock is stored on this node and not on the other.
 func requireMaster(r *rig, node int) {
 	r.t.Helper()
@@ -129,10 +74,10 @@ func TestSentinel_Failover(t *testing.T) {
 	t.Parallel()
 	for _, announced := range []bool{true, false} {
 		t.Run(fmt.Sprint("announced ", announced), func(t *testing.T) {
-			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
+			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 				for epoch, master := range []int{0, 1, 0} { // and back
 					for _, f := range fakes {
-						f.setMaster(master, epoch)
+						f.SetMaster(nodeAddress(master), epoch)
 					}
 					if announced {
 						fakes[1].Do("PUBLISH", "+switch-master", "leader 1 2 3 4")
@@ -154,13 +99,13 @@ func TestSentinel_OldMaster(t *testing.T) {
 	for kind, node := range sentinelKinds {
 		for _, deadConnections := range []bool{false, true} {
 			t.Run(fmt.Sprint(kind, "/dead-connections=", deadConnections), func(t *testing.T) {
-				behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
-					r.Manager = managerOn(r, node)(r.net.DialContext)
+				behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
+					r.Manager = managerOn(r, node)
 					requireMaster(r, 0)
 					if deadConnections {
-						each(fakes, (*fakeSentinel).dropConnections)
+						each(fakes, (*fakeredis.Sentinel).DropConnections)
 					}
-					each(fakes, func(f *fakeSentinel) { f.setMaster(1, 1) })
+					each(fakes, func(f *fakeredis.Sentinel) { f.SetMaster(nodeAddress(1), 1) })
 					r.nodes[1].Set("held", "theirs", time.Minute)
 					faketime.Advance(1500*time.Millisecond + time.Millisecond)
 					if deadConnections {
@@ -177,7 +122,7 @@ func TestSentinel_OldMaster(t *testing.T) {
 // A replica that the Sentinels report as master votes only once it is promoted.
 func TestSentinel_NotYetPromoted(t *testing.T) {
 	t.Parallel()
-	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, _ []*fakeSentinel) {
+	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, _ []*fakeredis.Sentinel) {
 		r.nodes[0].SetRole("slave") // and writable
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
@@ -196,12 +141,12 @@ func TestSentinel_DemotedMaster(t *testing.T) {
 		"MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
 	} {
 		t.Run(answer[:8], func(t *testing.T) {
-			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 				r.connect()
 				synctest.Wait() // the Sentinels have been queried, and will be again after a second
 				r.nodes[0].FailWith("SET", answer)
 				for _, f := range fakes {
-					f.setMaster(1, 1)
+					f.SetMaster(nodeAddress(1), 1)
 				}
 				synctest.Wait()
 				requireMaster(r, 1) // no time has passed
@@ -224,10 +169,12 @@ func TestSentinel_Disagreement(t *testing.T) {
 		"no epochs":           {[3]int{0, 1, 1}, [3]int{}, true, -1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
+			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 				for i, f := range fakes {
-					f.setMaster(row.masters[i], row.epochs[i])
-					f.secret = row.secret
+					f.SetMaster(nodeAddress(row.masters[i]), row.epochs[i])
+					if row.secret {
+						f.HideEpoch()
+					}
 				}
 				if row.dead >= 0 {
 					fakes[row.dead].Kill()
@@ -243,15 +190,15 @@ func TestSentinel_Disagreement(t *testing.T) {
 // A remaining Sentinel with an older epoch is never believed.
 func TestSentinel_StaleSurvivor(t *testing.T) {
 	t.Parallel()
-	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 		for _, f := range fakes {
-			f.setMaster(0, 5)
+			f.SetMaster(nodeAddress(0), 5)
 		}
 		requireMaster(r, 0)
 		faketime.Advance(2 * time.Second)
 		fakes[0].Kill()
 		fakes[1].Kill()
-		fakes[2].setMaster(1, 4)
+		fakes[2].SetMaster(nodeAddress(1), 4)
 		faketime.Advance(10 * time.Minute)
 		requireMaster(r, 0)
 		r.nodes[0].KillClients()
@@ -265,13 +212,13 @@ func TestSentinel_StaleSurvivor(t *testing.T) {
 // Locks work while all Sentinels are down, and a failover is noticed soon after they return.
 func TestSentinel_Outage(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string][2]func(*fakeSentinel){
-		"killed":  {func(f *fakeSentinel) { f.Kill() }, func(f *fakeSentinel) { f.Start() }},
-		"paused":  {func(f *fakeSentinel) { f.Pause() }, func(f *fakeSentinel) { f.Resume() }},
-		"cut off": {func(f *fakeSentinel) { f.Blackhole(true) }, func(f *fakeSentinel) { f.Blackhole(false) }},
+	for name, fault := range map[string][2]func(*fakeredis.Sentinel){
+		"killed":  {func(f *fakeredis.Sentinel) { f.Kill() }, func(f *fakeredis.Sentinel) { f.Start() }},
+		"paused":  {func(f *fakeredis.Sentinel) { f.Pause() }, func(f *fakeredis.Sentinel) { f.Resume() }},
+		"cut off": {func(f *fakeredis.Sentinel) { f.Blackhole(true) }, func(f *fakeredis.Sentinel) { f.Blackhole(false) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeSentinel) {
+			behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 				r.connect()
 				for _, f := range fakes {
 					fault[0](f)
@@ -279,7 +226,7 @@ func TestSentinel_Outage(t *testing.T) {
 				faketime.Advance(time.Minute)
 				requireMaster(r, 0)
 				for _, f := range fakes {
-					f.setMaster(1, 1)
+					f.SetMaster(nodeAddress(1), 1)
 					fault[1](f)
 				}
 				faketime.Advance(2 * time.Second)
@@ -293,7 +240,7 @@ func TestSentinel_Outage(t *testing.T) {
 func TestSentinel_Credentials(t *testing.T) {
 	t.Parallel()
 	node := redlock.Node{SentinelUsername: "me", SentinelPassword: "sesame", Username: "another", Password: "the master's"}
-	behindSentinels(t, node, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+	behindSentinels(t, node, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 		r.nodes[0].SetUser("another", "the master's")
 		for _, f := range fakes {
 			f.SetPassword("none of ours")
@@ -308,14 +255,14 @@ func TestSentinel_ShortTimeout(t *testing.T) {
 	t.Parallel()
 	for kind, node := range sentinelKinds {
 		t.Run(kind, func(t *testing.T) {
-			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeSentinel) {
+			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
 				nodes := []redlock.Node{node(r, r.net.DialContext)}
 				m := r.newManager(redlock.Config{Nodes: nodes, NodeTimeout: 100 * time.Millisecond})
 				r.mustUnlock(r.mustLock(m, "a"))
-				faketime.Advance(2 * time.Second)  // the view of the master is no longer trusted
-				each(fakes, (*fakeSentinel).Pause) // a failover client has chosen any one of them
+				faketime.Advance(2 * time.Second)        // the view of the master is no longer trusted
+				each(fakes, (*fakeredis.Sentinel).Pause) // a failover client has chosen any one of them
 				r.mustUnlock(r.mustLock(m, "a"))
-				each(fakes, (*fakeSentinel).Resume)
+				each(fakes, (*fakeredis.Sentinel).Resume)
 			})
 		})
 	}

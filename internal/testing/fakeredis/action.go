@@ -30,6 +30,7 @@ type Action struct {
 // take asks the test about a command and does as it says.
 func (n *Node) take(s *session, args []string) {
 	cmd := Command{Conn: s.id, Name: strings.ToUpper(args[0]), Args: args[1:]}
+	n.received++
 	s.pending = args
 	a := n.ask(cmd)
 	if !s.open {

@@ -200,17 +200,18 @@ func (c *Cluster) transfer(from, to *Node, selected func(key string) bool, recon
 		if !selected(key) {
 			continue
 		}
-		if err := moveKey(key, from, to); err != nil {
+		if err := copyKey(key, from, to); err != nil {
 			c.t.Errorf("fakeredis: moving %q: %v", key, err)
 		}
+		from.store.Del(key)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	reconfigure()
 }
 
-// moveKey moves a key of one of the types that the library uses, with its TTL.
-func moveKey(key string, from, to *Node) error {
+// copyKey copies a key of one of the types that the library uses, with its TTL.
+func copyKey(key string, from, to *Node) error {
 	switch kind := from.store.Type(key); kind {
 	case "string":
 		value, err := from.store.Get(key)
@@ -240,6 +241,5 @@ func moveKey(key string, from, to *Node) error {
 	if ttl := from.store.TTL(key); ttl > 0 {
 		to.store.SetTTL(key, ttl)
 	}
-	from.store.Del(key)
 	return nil
 }

@@ -150,6 +150,7 @@ func (c *conn) Close() error {
 		return c.fail("close", net.ErrClosed)
 	}
 	c.closed = true
+	c.up.path.host.open.Add(-1)
 	if len(c.inbox) > 0 {
 		c.abort()
 	}

@@ -99,7 +99,8 @@ var (
 		"PSUBSCRIBE", "PUNSUBSCRIBE", "PUBSUB"}
 
 	// writes are those that a lock or its tests may use.
-	writes = []string{"SET", "DEL", "UNLINK", "EXPIRE", "PEXPIRE", "PERSIST", "INCR", "HSET", "RPUSH", "FLUSHALL"}
+	writes = []string{"SET", "DEL", "UNLINK", "EXPIRE", "PEXPIRE", "PERSIST", "INCR", "HSET", "RPUSH", "ZADD", "ZREM",
+		"FLUSHALL"}
 )
 
 // databases is Redis' default.
@@ -112,6 +113,9 @@ func (n *Node) refusal(s *session, name string, args []string, direct bool) stri
 	}
 	if slices.Contains(unserved, name) {
 		return "ERR fakeredis does not serve this command"
+	}
+	if line := n.acl.denial(name, args); line != "" {
+		return line
 	}
 	for _, known := range []string{fullName(name, args), name} {
 		if line := n.failures[known]; line != "" {
@@ -143,7 +147,7 @@ func (n *Node) refusal(s *session, name string, args []string, direct bool) stri
 
 // fullName is a command's name with its subcommand, as in CLIENT|KILL.
 func fullName(name string, args []string) string {
-	if len(args) > 0 && (name == "CLIENT" || name == "SCRIPT") {
+	if len(args) > 0 && (name == "CLIENT" || name == "SCRIPT" || name == "CLUSTER") {
 		return name + "|" + strings.ToUpper(args[0])
 	}
 	return name

@@ -15,14 +15,22 @@ import (
 type Host struct {
 	net     *Net
 	crashed atomic.Bool
+	open    atomic.Int64 // connections
 
-	mu    sync.Mutex
-	paths map[*Node]*Path // guarded by mu
+	mu    sync.Mutex // guards the fields below
+	paths map[*Node]*Path
+	dials map[dialClass][]time.Time
+}
+
+// A dialClass is what the dials that are counted together have in common.
+type dialClass struct {
+	address string
+	failed  bool
 }
 
 // NewHost returns a host whose paths have no faults.
 func (nt *Net) NewHost() *Host {
-	return &Host{net: nt, paths: make(map[*Node]*Path)}
+	return &Host{net: nt, paths: make(map[*Node]*Path), dials: make(map[dialClass][]time.Time)}
 }
 
 // DialContext is like [Net.DialContext], but connects over the host's paths.
@@ -34,11 +42,45 @@ func (h *Host) DialContext(ctx context.Context, network, address string) (net.Co
 	if n != nil {
 		var c *conn
 		if c, err = n.dial(ctx, h.Path(n), addr{network, address}); err == nil {
+			h.open.Add(1)
+			h.noteDial(dialClass{address, false})
 			return c, nil
 		}
 	}
+	h.noteDial(dialClass{address, true})
 	return nil, &net.OpError{Op: "dial", Net: network, Addr: addr{network, address}, Err: err}
 }
+
+func (h *Host) noteDial(class dialClass) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.dials[class] = append(h.dials[class], time.Now())
+}
+
+// TakePeakDials returns the most successful and the most failed dials of one address within any second
+// since its last call.
+func (h *Host) TakePeakDials() (succeeded, failed int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for class, times := range h.dials {
+		first := 0
+		for last, at := range times {
+			for at.Sub(times[first]) > time.Second {
+				first++
+			}
+			if class.failed {
+				failed = max(failed, last-first+1)
+			} else {
+				succeeded = max(succeeded, last-first+1)
+			}
+		}
+	}
+	clear(h.dials)
+	return succeeded, failed
+}
+
+// OpenConns returns the number of connections that the host has not closed.
+func (h *Host) OpenConns() int { return int(h.open.Load()) }
 
 // Crash makes all later writes fail. What was already written is still delivered.
 func (h *Host) Crash() { h.crashed.Store(true) }

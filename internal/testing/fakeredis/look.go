@@ -79,6 +79,29 @@ func (n *Node) Commands() []Command {
 	return slices.Clone(n.log)
 }
 
+// Received returns how many commands the node has read, including those that it has refused.
+func (n *Node) Received() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.received
+}
+
+// CopyTo replaces the data of another node with that of n, as replication does.
+func (n *Node) CopyTo(replica *Node) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	replica.mu.Lock()
+	defer replica.mu.Unlock()
+	n.tick()
+	replica.do("FLUSHALL")
+	for _, key := range n.store.Keys() {
+		if err := copyKey(key, n, replica); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // InFlight reports whether a client has written a command that contains text
 // and that the node may still execute, or whose reply is still on its way.
 func (n *Node) InFlight(text string) bool {

@@ -38,6 +38,7 @@ type Node struct {
 	arrivals  []arrival
 	pushes    []push // not sent yet
 	lastID    int
+	received  int // commands
 	log       []Command
 	loaded    map[string]bool // digests of scripts
 	closed    bool
@@ -64,6 +65,7 @@ type settings struct {
 	mode        string
 	cluster     *Cluster          // nil unless the node was started as a member
 	users       map[string]string // passwords
+	acl         *acl              // nil allows everything
 	failures    map[string]string // by command
 	idle        time.Duration
 	maxClients  int
@@ -239,6 +241,31 @@ func (n *Node) KillClients() {
 			n.hangUp(s, io.EOF)
 		}
 	})
+}
+
+// DropConnections makes the open connections silent, as a NAT that has forgotten them does.
+func (n *Node) DropConnections() {
+	n.set(func() {
+		for _, s := range n.openSessions() {
+			s.deaf = true
+			s.down.hole = true
+		}
+	})
+}
+
+// PauseWrites holds back writes and scripts, as CLIENT PAUSE WRITE does. It uses OnCommand.
+func (n *Node) PauseWrites() (unpause func()) {
+	unpaused := make(chan struct{})
+	n.OnCommand(func(c Command) (a Action) {
+		if strings.HasPrefix(c.Name, "EVAL") || slices.Contains(writes, c.Name) {
+			a.Until = unpaused
+		}
+		return a
+	})
+	return func() {
+		n.OnCommand(nil)
+		close(unpaused)
+	}
 }
 
 // SetIdleTimeout has the server close a connection that was silent for d, like
