@@ -215,3 +215,18 @@ func TestRepair_PausedWrites(t *testing.T) {
 		require.NoError(t, lock.Err())
 	})
 }
+
+// A lock on a bare majority is lost when one of its nodes fails over without the key, even if the
+// extension is the first command that the old master refuses.
+func TestRepair_AfterDemotion(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[0].SetDelay(rtt, rtt) // its reply decides the round
+		r.nodes[0].Demote()
+		r.net.Redirect(nodeAddress(0), r.net.Start(t, "10.0.0.9:6379"))
+		r.mustUnlock(r.mustLock(r.newManager(redlock.Config{}), "a"))
+		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrLost)
+		require.NoError(t, r.Close(t.Context()))
+	})
+}

@@ -232,6 +232,9 @@ func (c *conn) deliver(data []byte, result *link.Result) (rest []byte, fatal err
 		c.busy = delivered > 1
 		c.silence.Reset()
 	}
+	if fatal != nil {
+		c.end(fatal) // before the receivers run, so that what they send goes to the next connection
+	}
 	return data, fatal
 }
 

@@ -51,7 +51,7 @@ func (d *Transport) SendLocked(c link.Command, mode link.WriteMode) error {
 	switch {
 	case d.ctx.Err() != nil:
 		return link.ErrClosed
-	case d.conn == nil:
+	case d.conn == nil || d.conn.ctx.Err() != nil:
 		return d.HoldLocked(c)
 	}
 	return d.conn.sendLocked(c, mode)
