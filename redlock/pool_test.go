@@ -259,3 +259,18 @@ func TestPool_AfterRestart(t *testing.T) {
 		r.requireKeys("a", 0)
 	})
 }
+
+// A call with a long NodeTimeout, which is not retried, outlasts a short restart as the client's own commands do.
+func TestPool_ShortRestart(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		cfg := onClient(r.newClient(redis.Options{}))
+		cfg.NodeTimeout = 3 * time.Second
+		m := r.newManager(cfg)
+		lock := r.mustLock(m, "a")
+		r.nodes[0].Kill()
+		time.AfterFunc(1500*time.Millisecond, r.nodes[0].Start)
+		_, _ = m.IsLocked(t.Context(), "a") // finds the connection closed
+		r.mustUnlock(lock)
+	})
+}

@@ -60,8 +60,11 @@ func (t *Transport) restore() error {
 	if err == nil {
 		err = conns.restore(t.ctx, t.probes, t.NoteReply)
 	}
-	if errors.Is(err, errDemoted) || errors.Is(err, errNoMaster) {
-		return nil // the handshake tells more
+	switch {
+	case errors.Is(err, errDemoted), errors.Is(err, errNoMaster): // the handshake tells more
+		return nil
+	case link.IsDialError(err): // the client retries the handshake as it does its own commands, through a short restart
+		return nil
 	}
 	return err
 }
