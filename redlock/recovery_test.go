@@ -22,6 +22,29 @@ const (
 	defaultReadTimeout = 5 * time.Second // of a go-redis client
 )
 
+// A call outlasts a restart that is shorter than ConnectTimeout, whenever it begins. In a longer outage, and if the
+// server has never been reached, it fails at once. Package table has the other deployments and events.
+func TestRecovery_ShortRestart(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3} {
+		bubble(t, nodes, redlock.Config{}, func(t *testing.T, r *rig) {
+			r.connect()
+			each(r.nodes, (*fakeredis.Node).Kill)
+			time.AfterFunc(1800*time.Millisecond, func() { each(r.nodes, (*fakeredis.Node).Start) })
+			r.mustUnlock(r.mustLock(r.Manager, "a"))
+
+			each(r.nodes, (*fakeredis.Node).Kill)
+			faketime.Advance(2200 * time.Millisecond)
+			for _, m := range []*redlock.Manager{r.Manager, r.newManager(redlock.Config{})} {
+				start := time.Now()
+				_, err := m.TryLock(t.Context(), "a")
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				require.Between(t, "the time to fail", time.Since(start), 0, 100*time.Millisecond)
+			}
+		})
+	}
+}
+
 // requireRecovery runs an event beside a busy and an idle manager, which each renew a lock. The
 // event returns when a new manager could acquire a lock. Then:
 //

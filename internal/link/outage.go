@@ -2,6 +2,7 @@ package link
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"time"
 )
@@ -11,10 +12,12 @@ const minRedialDelay = 100 * time.Millisecond
 
 // An Outage paces the probes of a server that is down, and decides which commands wait for the next one.
 // Commands wait for the first probe. Once that has failed, they fail at once, unless they have a
-// [Request.DialAfter]. The transport's mutex guards an Outage.
+// [Request.DialAfter] or a [Request.Patience]. The transport's mutex guards an Outage.
 type Outage struct {
 	err      error         // why the last probe failed; nil if none has
+	since    time.Time     // when the first of these probes began; zero if the server has never worked
 	probedAt time.Time     // when that probe began
+	worked   bool          // at any time
 	redial   chan struct{} // capacity 1; brings the next probe forward
 }
 
@@ -31,8 +34,11 @@ func (o *Outage) AdmitLocked(r *Request, queued int) error {
 		return ErrQueueFull
 	case o.err == nil:
 		return nil
-	case r.DialAfter.Before(o.probedAt):
+	case !r.DialAfter.Before(o.probedAt):
+	case time.Since(o.since) >= r.Patience:
 		return o.err
+	case errors.As(o.err, new(*Fault)): // such as a replica, for which each probe costs a handshake
+		return nil
 	}
 	TrySend(o.redial)
 	return nil
@@ -41,6 +47,9 @@ func (o *Outage) AdmitLocked(r *Request, queued int) error {
 // FailLocked records that the probe which began at start has failed. The commands that have waited
 // for it must be admitted again.
 func (o *Outage) FailLocked(cause error, start time.Time) {
+	if o.err == nil && o.worked {
+		o.since = start
+	}
 	o.err = cause
 	o.probedAt = start
 	select {
@@ -49,8 +58,11 @@ func (o *Outage) FailLocked(cause error, start time.Time) {
 	}
 }
 
-// EndLocked records that the server works again.
-func (o *Outage) EndLocked() { o.err = nil }
+// EndLocked records that the server works.
+func (o *Outage) EndLocked() {
+	o.err = nil
+	o.worked = true
+}
 
 // AwaitProbe returns when the probe after the one that began at start is due, or ctx is done.
 func (o *Outage) AwaitProbe(ctx context.Context, start time.Time) {

@@ -116,6 +116,9 @@ type Request struct {
 	// began after this time has failed. Such a command is also exempt from queue limits.
 	DialAfter time.Time
 
+	// Patience makes it wait for further attempts too, until a server that had worked has been down for so long.
+	Patience time.Duration
+
 	// TooLate, if set, is called before the command is written. If it returns true, the command does not execute.
 	TooLate func() bool
 }

@@ -49,6 +49,9 @@ func (c *command) Request(buf []string) link.Request {
 	// The handshake loads the scripts on a few masters only, and a release with a deadline may get no second try.
 	r.SendSource = c.sendSource || c.node.layout.cluster && r.TooLate != nil
 	r.DialAfter = c.Op.DialAfter
+	if c.kind == opPing && r.Redials() { // the call that has sent this Reconnect outlasts a short restart
+		r.Patience = c.node.cfg.Settings.ConnectTimeout
+	}
 	r.Obsolete = c.kind.creates() && c.node.tracker.claim(c.Op.entry).givenUp()
 	return r
 }

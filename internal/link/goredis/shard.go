@@ -53,12 +53,14 @@ type queuedCommand struct {
 }
 
 func newShard(t *Transport, address string) *shard {
+	outage := link.NewOutage()
+	outage.EndLocked() // the cluster works
 	return &shard{
 		transport: t,
 		address:   address,
 		budget:    min(max((t.route.Load().capacity()-1)/2, 1), maxPipelines),
 		wake:      make(chan struct{}, 1),
-		outage:    link.NewOutage(),
+		outage:    outage,
 	}
 }
 
