@@ -68,7 +68,7 @@ func (s *shard) recover(session *session) {
 	defer t.mu.Unlock()
 	s.down = false
 	s.outage.EndLocked()
-	session.recovered = true
+	link.TrySend(session.recovered)
 	s.requeueLocked()
 }
 

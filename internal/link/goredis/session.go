@@ -16,9 +16,10 @@ type session struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 
+	recovered chan struct{} // capacity 1; a shard has, and the handler does not know yet
+
 	// The transport's mutex guards these.
 	worked    bool
-	recovered bool // a shard has, and the handler does not know yet
 	beating   bool // a heartbeat has no result yet
 	checkedAt time.Time
 }
@@ -36,6 +37,7 @@ func (t *Transport) runSession() (worked bool, err error) {
 	}
 	defer t.handler.Disconnected(&server)
 	s := &session{server: server, timeout: t.pipelineTimeout(time.Since(start)), checkedAt: time.Now()}
+	s.recovered = make(chan struct{}, 1)
 	s.ctx, s.end = context.WithCancelCause(t.ctx)
 	t.mu.Lock()
 	t.current = s
@@ -61,20 +63,19 @@ func (t *Transport) serve(s *session) {
 		case <-ticker.C:
 			t.handler.Tick()
 			t.masterCheck.repeatFailed(t)
-			if recovered := t.tickShards(s); recovered {
-				t.handler.Up()
-			}
+			t.tickShards(s)
 			if ticks%int(heartbeatInterval/link.Tick) == 0 {
 				t.heartbeat(s)
 			}
+		case <-s.recovered:
+			t.handler.Up()
 		case <-s.ctx.Done():
 			return
 		}
 	}
 }
 
-// tickShards reports whether a shard has recovered since the last call.
-func (t *Transport) tickShards(s *session) (recovered bool) {
+func (t *Transport) tickShards(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, shard := range t.shards {
@@ -82,9 +83,6 @@ func (t *Transport) tickShards(s *session) (recovered bool) {
 			shard.tickLocked()
 		}
 	}
-	recovered = s.recovered
-	s.recovered = false
-	return recovered
 }
 
 // endSessionLocked gives up the pipelines in flight, and keeps the queued commands for the next session.
