@@ -274,3 +274,18 @@ func TestPool_ShortRestart(t *testing.T) {
 		r.mustUnlock(lock)
 	})
 }
+
+// A manager has the client discard its connections to a writable replica, once the address leads to a master.
+func TestPool_WritableReplica(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 2, redlock.Config{}, pools, func(t *testing.T, r *rig, options redis.Options) {
+		a := newApplication(r, options)
+		a.fillPools(t.Context())
+		r.nodes[0].SetRole("slave")
+		r.net.Redirect(nodeAddress(0), r.nodes[1])
+		faketime.Advance(6 * time.Second) // the next command checks the role
+		requireLockSoon(r, a.Manager)
+		r.mustLock(a.Manager, "a")
+		require.Equal(t, "EXISTS a on the new master", r.nodes[1].Exists("a"), true)
+	})
+}

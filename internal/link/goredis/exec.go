@@ -24,14 +24,15 @@ func whenPoolHasRoom(ctx context.Context, send func() (busy bool)) {
 	}
 }
 
-// execOnce sends a command on one pipeline connection, without the client's retries and backoff.
-func execOnce(ctx context.Context, via redis.Cmdable, args []string) ([]link.Reply, error) {
-	cmd := &onceCmd{Cmd: redis.NewCmd(ctx, appendAny(nil, args)...)}
+// execOnce sends commands on one pipeline connection, without the client's retries and backoff.
+func execOnce(ctx context.Context, via redis.Cmdable, commands [][]string) ([]link.Reply, error) {
 	pipe := via.Pipeline()
-	_ = pipe.Process(ctx, cmd)
-	_, execErr := pipe.Exec(ctx)
-	reply, err := replyOf(cmd.Cmd, execErr)
-	return []link.Reply{reply}, err
+	sent := make([]*redis.Cmd, len(commands))
+	for i, args := range commands {
+		sent[i] = redis.NewCmd(ctx, appendAny(nil, args)...)
+		_ = pipe.Process(ctx, &onceCmd{Cmd: sent[i]})
+	}
+	return execPipeline(ctx, pipe, sent)
 }
 
 // execOn sends idempotent commands in one pipeline. The client may retry them.
@@ -49,6 +50,11 @@ func tryExecOn(ctx context.Context, via redis.Cmdable, commands [][]string) ([]l
 	for i, args := range commands {
 		sent[i] = pipe.Do(ctx, appendAny(nil, args)...)
 	}
+	return execPipeline(ctx, pipe, sent)
+}
+
+// execPipeline returns the replies to the commands of pipe, or the first reason for a missing one.
+func execPipeline(ctx context.Context, pipe redis.Pipeliner, sent []*redis.Cmd) ([]link.Reply, error) {
 	_, execErr := pipe.Exec(ctx)
 	replies := make([]link.Reply, len(sent))
 	for i, cmd := range sent {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -24,14 +25,17 @@ type pool struct {
 // minProbeTimeout is the least time that an idle connection gets to show that it is alive.
 const minProbeTimeout = 100 * time.Millisecond
 
-var errDemoted = errors.New("the address leads to a replica")
+var (
+	errDemoted  = errors.New("the address leads to a replica")
+	errWritable = fmt.Errorf("%w that accepts writes", errDemoted)
+)
 
 // restore returns nil when a new connection leads to a master that executes writes, and the pool has no
 // bad ones. It calls replied in between. A server that is frozen or paused costs the application no connection.
 func (p pool) restore(ctx context.Context, probes probes, replied func()) error {
 	start := time.Now()
 	err := p.verdict(runProbe(ctx, probes, func(ctx context.Context) ([]link.Reply, error) {
-		return execAside(ctx, p.client, [][]string{p.write()})
+		return execAside(ctx, p.client, p.test())
 	}))
 	_, isBare := p.client.(*redis.Client) // else that has used the pool
 	reachable := err == nil
@@ -44,7 +48,8 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 	timeout := max(minProbeTimeout, min(2*time.Since(start), probes.timeout/4))
 	p.sweep(ctx, timeout)
 	// After several failed dials, the pool repeats their error for a second without dialing.
-	for reachable && p.idle() == 0 && time.Since(start) < probes.timeout && link.IsDialError(p.probe(ctx, 1, timeout)) {
+	dialFails := func() bool { return link.IsDialError(p.probe(ctx, 1, timeout, p.test())) }
+	for reachable && p.idle() == 0 && time.Since(start) < probes.timeout && dialFails() {
 		link.Sleep(ctx, minProbeTimeout, nil)
 	}
 	return nil
@@ -54,23 +59,26 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 // other failure, the rest are probed together.
 func (p pool) sweep(ctx context.Context, timeout time.Duration) {
 	for range p.idle() {
-		switch err := p.probe(ctx, 1, timeout); {
+		switch err := p.probe(ctx, 1, timeout, p.test()); {
 		case err == nil:
 			return
+		case errors.Is(err, errWritable): // go-redis finds nothing wrong with these, until the PING fails
+			_ = p.probe(ctx, p.idle(), timeout, [][]string{{"QUIT"}, {"PING"}})
+			return
 		case !link.IsDisconnect(err):
-			_ = p.probe(ctx, p.idle(), timeout)
+			_ = p.probe(ctx, p.idle(), timeout, p.test())
 			return
 		}
 	}
 }
 
-// probe sends the write on n connections at once, and returns the first error.
-func (p pool) probe(ctx context.Context, n int, timeout time.Duration) (err error) {
+// probe sends commands on n connections at once, and returns the first error.
+func (p pool) probe(ctx context.Context, n int, timeout time.Duration, commands [][]string) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	results := make(chan error, n)
 	for range n {
-		p.calls.Go(func() { results <- p.verdict(execOnce(ctx, within(ctx, p.client), p.write())) })
+		p.calls.Go(func() { results <- p.verdict(execOnce(ctx, within(ctx, p.client), commands)) })
 	}
 	overdue := time.After(2 * timeout) // the client may ignore the deadline
 	for range n {
@@ -88,7 +96,10 @@ func (p pool) probe(ctx context.Context, n int, timeout time.Duration) (err erro
 // before it finds the argument invalid.
 func (p pool) write() []string { return []string{"PEXPIRE", p.key, "redlock-probe"} }
 
-// verdict returns nil if the reply to the write has come from a master.
+// test returns the commands that show whether a connection leads to a master that executes writes.
+func (p pool) test() [][]string { return [][]string{p.write(), link.InfoReplicationCommand} }
+
+// verdict returns nil if the replies to the test have come from a master.
 func (p pool) verdict(replies []link.Reply, err error) error {
 	if _, refused := errors.AsType[redis.Error](err); refused {
 		return nil // the handshake reports it
@@ -99,8 +110,11 @@ func (p pool) verdict(replies []link.Reply, err error) error {
 	client, isBare := p.client.(*redis.Client)
 	reply := &replies[0]
 	toItself := isBare && reply.HasCode("MOVED ") && parseRedirect(reply, client).address == client.Options().Addr
-	if toItself || reply.HasCode("READONLY") {
+	switch {
+	case toItself || reply.HasCode("READONLY"):
 		return errDemoted
+	case replies[1].IsFromReplica() && !reply.NeedsReconnect():
+		return errWritable
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func newClient(t *testing.T, network *fakeredis.Net, options redis.Options) *red
 // mustPipeline sends a command on a connection for pipelines.
 func mustPipeline(t *testing.T, client redis.Cmdable, args ...string) {
 	t.Helper()
-	_, err := execOnce(t.Context(), client, args)
+	_, err := execOnce(t.Context(), client, [][]string{args})
 	require.NoError(t, err)
 }
 
