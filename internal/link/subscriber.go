@@ -14,7 +14,7 @@ import (
 
 const (
 	subscriberIdleTime = 30 * time.Second // for which a connection without channels is kept
-	subscriberPing     = 5 * time.Second  // a connection that has not replied to a ping by the next one is dead
+	subscriberPing     = 2 * time.Second  // a connection that has not replied to a ping by the next one is dead
 )
 
 // A Subscriber receives Pub/Sub messages on a connection of its own, which it opens for the
