@@ -99,18 +99,23 @@ const (
 )
 
 // confirm runs a confirmation for a caller. If too few of the nodes that reply have the key, it
-// repeats the round after they have been repaired.
+// repeats the round after they have been repaired, or while the deciding node is coming back.
 func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 	timeout := m.timeoutsFor(c.lock, cmp.Or(c.ttl, c.lock.lease.ttl))
 	if err := c.lock.Err(); err != nil { // it has just ended, which leaves no time for a round
 		return err
+	}
+	if end, bounded := ctx.Deadline(); bounded { // as of the validity, half is kept for the repair
+		timeout.deciding = min(timeout.deciding, time.Until(end)/2)
 	}
 	deadline := c.start.Add(max(2*timeout.straggler, min(maxRepairTime, c.lock.Remaining()/2)))
 	for backoff := minRoundTrip; ; backoff = min(2*backoff, maxRepairBackoff) {
 		r := m.quorum.run(ctx, m.quorum.holderCalls, c.nodeOp(), timeout, tally.decided)
 		err := m.conclude(ctx, c, r)
 		outOfTime := backoff > minRoundTrip && time.Now().After(deadline) // the first repair always gets its round
-		if err == nil || !allowsRepair(c.lock, r.count()) || !c.lock.Valid() || outOfTime {
+		t := r.count()
+		mayWinNext := allowsRepair(c.lock, t) || t.divided() && t.premature
+		if err == nil || !mayWinNext || !c.lock.Valid() || outOfTime {
 			return err
 		}
 		if r.hasTimedOut() { // the silent nodes have had their time

@@ -230,3 +230,13 @@ func TestRepair_AfterDemotion(t *testing.T) {
 		require.NoError(t, r.Close(t.Context()))
 	})
 }
+
+// Waiting for a silent node leaves enough of the context's time to repair and extend the lock.
+func TestRepair_ShortContext(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[0].Pause()
+		require.NoError(t, lock.Extend(withTimeout(t, time.Second), 0))
+	})
+}
