@@ -337,3 +337,21 @@ func TestCluster_WaiterFollowsSlot(t *testing.T) {
 		require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rtt)
 	})
 }
+
+// A lock that a dead shard cannot confirm is renewed early a few times, and then at the usual interval.
+func TestCluster_RenewBesideDeadShard(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newClusterRig(t, clusterKinds["seeds"])
+		r := newRigOn(t, c.net, 2, redlock.Config{})
+		nodes := []redlock.Node{{Cluster: c.seeds}, {Host: nodeHost(0)}, {Host: nodeHost(1)}}
+		lock := r.mustLock(r.newManager(redlock.Config{Nodes: nodes}), slotTag, redlock.WithAutoRenew())
+		faketime.Advance(time.Second)
+		c.home.Master().Kill()
+		defer c.home.Master().Start()
+		before := countCommands(r.nodes[0], "EVALSHA")
+		faketime.Advance(time.Minute)
+		require.NoError(t, lock.Err())
+		require.Between(t, "renewals in a minute", countCommands(r.nodes[0], "EVALSHA")-before, 18, 30)
+	})
+}

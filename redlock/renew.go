@@ -43,11 +43,7 @@ func (m *Manager) onDue(l *Lock) {
 
 // renew starts a renewal. No goroutine waits for it, because there may be a million locks.
 func (m *Manager) renew(l *Lock) {
-	if m.quorum.any(func(n *node.Node) bool { return !n.Holds(l.entry) }) {
-		l.lease.doubleSpreadDelay()
-	} else {
-		l.lease.resetSpreadDelay()
-	}
+	l.lease.doubleSpreadDelay() // until all nodes confirm the lock; see repairAfter
 	c := confirmation{lock: l, op: "renew", start: time.Now(), ttl: l.lease.ttl}
 	op := c.nodeOp()
 	op.Background = true

@@ -23,8 +23,12 @@ func (m *Manager) repairAfter(l *Lock, r *round) {
 		case result.Vote == node.No, result.Discovered: // a discovered key may have another fencing token
 			m.repair(l, n, r.op.Round)
 			m.spreadTo(l, n) // the next round shows whether the repair succeeded
+		case result.Unreachable: // it may have restarted, and have returned during the round
+			m.spreadTo(l, n)
 		case result.Vote == node.Failed && !n.Holds(l.entry):
 			m.spreadTo(l, n)
+		case r.count().yes == len(m.quorum.nodes):
+			l.lease.resetSpreadDelay()
 		}
 	})
 }

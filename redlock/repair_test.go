@@ -240,3 +240,25 @@ func TestRepair_ShortContext(t *testing.T) {
 		require.NoError(t, lock.Extend(withTimeout(t, time.Second), 0))
 	})
 }
+
+// A node that returns while a renewal waits for a distant one is repaired soon after that.
+func TestRepair_ReturnDuringRenewal(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig) {
+		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		r.nodes[0].Kill()
+		renewing := make(chan struct{})
+		returnOnce := sync.OnceFunc(func() { close(renewing) })
+		r.nodes[2].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			if c.Name == "EVALSHA" {
+				returnOnce()
+				a.Delay = 900 * time.Millisecond // longer than between two probes
+			}
+			return a
+		})
+		require.Receive(t, "a renewal", renewing)
+		r.nodes[0].StartEmpty()
+		faketime.Advance(2 * time.Second)
+		r.requireKeys("a", 3)
+	})
+}
