@@ -419,3 +419,21 @@ func TestSemaphore_TryAcquire(t *testing.T) {
 		require.Between(t, "duration of TryAcquire", time.Since(start), 0, 5*roundTrip)
 	})
 }
+
+// While the nodes hang, no caller is told that the permits are taken, however many try at once.
+func TestSemaphore_Hang(t *testing.T) {
+	simulateEach(t, map[string]int{"one": 1, "few": 8, "many": 200}, func(t *testing.T, n *network, permits int) {
+		m := n.manager()
+		require.NoError(t, m.Ping(t.Context()))
+		s := semaphore(t, m, permits)
+		n.each((*fakeredis.Node).Pause)
+		defer n.each((*fakeredis.Node).Resume)
+		var results []<-chan error
+		for range 300 {
+			results = append(results, background(func() error { return errOf(s.TryAcquire(t.Context())) }))
+		}
+		for _, result := range results {
+			require.ErrorIs(t, <-result, redlock.ErrNoQuorum)
+		}
+	})
+}

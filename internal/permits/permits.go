@@ -99,7 +99,7 @@ func (s *Search) try(permit int, spare []int) (ended bool) {
 func (s *Search) survey(permits []int) (ended, more bool) {
 	free, unknown := s.Pool.Survey(permits)
 	free = slices.DeleteFunc(free, s.hasTried)
-	candidates := slices.Concat(free, slices.DeleteFunc(unknown, s.hasTried)) // an attempt finds out the cause
+	candidates := slices.DeleteFunc(slices.Concat(free, unknown), s.hasTried)
 	limit := len(s.tried) + triesPerSurvey
 	for i, permit := range candidates {
 		if len(s.tried) == limit {
@@ -108,6 +108,11 @@ func (s *Search) survey(permits []int) (ended, more bool) {
 		if s.try(permit, free[min(i+1, len(free)):]) {
 			return true, false
 		}
+	}
+	// Only an attempt can tell a full semaphore from an outage, so the caller makes one even if others do too.
+	unknown = slices.DeleteFunc(unknown, s.hasTried)
+	if len(unknown) > 0 {
+		return !s.Pool.Try(unknown[0], nil), false
 	}
 	return false, false
 }
