@@ -14,6 +14,10 @@ import (
 // maxSurveyedKeys limits the keys of the surveys in flight. On a cluster, each is a command.
 const maxSurveyedKeys = 2 * maxPermits
 
+// shardedSurveyPace is how long the first waiter pauses for each permit before it surveys a cluster. Otherwise
+// every release would cost a command for each permit. This way, they cost at most 5,000 a second.
+const shardedSurveyPace = 200 * time.Microsecond
+
 // anyPermit is the [wait.Resource] for a semaphore. An invitation is the number of a free permit.
 type anyPermit struct{ a *acquisition }
 
@@ -103,6 +107,9 @@ func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	room := q.newSurveys
 	if p.attempt.First {
 		room = q.waiterSurveys
+	}
+	if p.attempt.First && q.any((*node.Node).Sharded) {
+		q.sleep(p.ctx, time.Duration(len(candidates))*shardedSurveyPace, nil)
 	}
 	size := int64(len(candidates))
 	switch {

@@ -159,7 +159,13 @@ func (n *Node) transmitLocked(c link.Command, mode link.WriteMode) {
 	}
 }
 
-// shardedLocked reports whether two keys may be on different servers.
+// Sharded reports whether two keys may be on different servers.
+func (n *Node) Sharded() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.shardedLocked()
+}
+
 func (n *Node) shardedLocked() bool { return n.layout.cluster || n.mayReadReplicas }
 
 // Connected reports whether the node has a connection.

@@ -20,10 +20,7 @@ const (
 // or a command for each key if they may be on different shards.
 func (n *Node) Survey(keys []string, to Receiver) {
 	s := &survey{node: n, keys: keys, to: to}
-	n.mu.Lock()
-	sharded := n.shardedLocked()
-	n.mu.Unlock()
-	if sharded {
+	if n.Sharded() {
 		s.sendEach()
 		return
 	}
