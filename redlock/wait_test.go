@@ -754,3 +754,17 @@ func (h prefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 		return next(ctx, cmds)
 	}
 }
+
+// Behind another library's key, a caller with a limit makes its attempts, and one more when it joins the queue.
+func TestWait_AttemptsForeignKey(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].Set("a", "theirs", 0)
+		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(3))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		acquires := slices.DeleteFunc(r.nodes[0].Commands(), func(c fakeredis.Command) bool {
+			return !slices.Contains(c.Args, "a") || !slices.Contains(c.Args, "10000")
+		})
+		require.Between(t, "acquires", len(acquires), 3, 4)
+	})
+}

@@ -1,6 +1,7 @@
 package wait
 
 import (
+	"math"
 	"math/rand/v2"
 	"time"
 )
@@ -29,7 +30,8 @@ func newSchedule(cfg *Config, req *Request, start time.Time) schedule {
 	return schedule{cfg: cfg, req: req, end: start}
 }
 
-func (s *schedule) limited() bool { return s.req.Attempts > 0 }
+// limited reports whether the caller has a limit. The recipes override that of the manager with math.MaxInt.
+func (s *schedule) limited() bool { return s.req.Attempts > 0 && s.req.Attempts < math.MaxInt }
 
 // spent reports whether only the last attempt remains, which is due at s.end.
 func (s *schedule) spent() bool { return s.limited() && s.delays == s.req.Attempts-1 }
@@ -67,7 +69,8 @@ func (s *schedule) fail(outcome Outcome) {
 		s.retryWithin(outcome.Expiry)
 	}
 	// Such a holder's rivals poll too. With the default delays, this is a little more often than redsync does.
-	if outcome.Unannounced && s.req.Backoff == nil {
+	// A caller with a limit has chosen how many attempts it makes.
+	if outcome.Unannounced && s.req.Backoff == nil && !s.limited() {
 		s.retryWithin(s.baseDelay() / 2)
 	}
 }
