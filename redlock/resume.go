@@ -49,7 +49,7 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 	keys := m.quorum.runOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
 	holders := holdersOf(keys, a.opts.token)
 	err = a.restoreValidity(ctx, l, start, holders)
-	if keys.majorityHas(isReadersMarker) {
+	if keys.majorityHas(isReadersMarker) && a.isReader(ctx) {
 		invalid := configErrorf("token", "the resource is held by readers, and a reader cannot be resumed")
 		err = &wrappedError{invalid.Error(), errors.Join(invalid, err)}
 	}
@@ -61,6 +61,13 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 		return nil, err
 	}
 	return l, nil
+}
+
+// isReader reports whether the token to resume is that of a current reader.
+func (a *acquisition) isReader(ctx context.Context) bool {
+	q := a.m.quorum
+	op := node.IsReader(a.opts.key, a.opts.token)
+	return q.run(ctx, q.newCalls, op, a.m.adviceTimeouts(), tally.decided).count().won()
 }
 
 // restoreValidity sets the validity of l from the TTLs that the nodes reported.

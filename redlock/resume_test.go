@@ -11,6 +11,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -204,5 +205,19 @@ func TestResume_OtherResource(t *testing.T) {
 		r.setKeys(0, 0, 0)
 		_, err := r.Resume(t.Context(), "b", "mine")
 		require.ErrorIs(t, err, redlock.ErrNotHeld)
+	})
+}
+
+// The token of an ended lock is not held, also while others read.
+func TestResume_BesideReaders(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		expired := r.mustLock(r.Manager, "a")
+		faketime.Advance(expired.TTL() + time.Second)
+		reader := r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
+		_, err := r.Resume(t.Context(), "a", expired.Token())
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
+		require.Equal(t, "the error is a ConfigError", errors.As(err, new(*redlock.ConfigError)), false)
+		requirelock.Held(t, reader)
 	})
 }

@@ -134,6 +134,14 @@ func Extend(e *Entry, ttl time.Duration) Op { return entryOp(opExtend, e, millis
 // Check votes Yes if the key holds the token.
 func Check(e *Entry) Op { return entryOp(opCheck, e, "0") }
 
+// IsReader votes Yes if a reader of any process holds the key with the token.
+func IsReader(key, token string) Op {
+	op := keyOp(opCheck, key, token)
+	op.shared = true
+	op.ttl = "0"
+	return op
+}
+
 // Persist removes the key's expiry on a node that has granted the lock.
 func Persist(e *Entry) Op { return entryOp(opPersist, e, "-1") }
 
