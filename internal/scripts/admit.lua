@@ -27,7 +27,7 @@ local age = math.max(seen_for, (uptime - 1) * 1000)
 -- repeats them when this script has written them.
 local earlier_guard = server == id and mirror ~= id .. ' ' .. ttl and tonumber(ttl)
 
-local ADMITTED = 2 ^ 52 -- clears every guard
+local ADMITTED = 4503599627370496 -- 2^52, which clears every guard
 local forced = ARGV[1] == sighting
 if forced then
   cleared, max_ttl = ADMITTED, guard

@@ -4,15 +4,16 @@
 -- ARGV[2] 1 if the channels are sharded, otherwise 0
 --
 -- The queue is one sorted set, so that it is never lost in part. Each waiter has two members:
---   its ID         scored by its ticket. A lock and each size of a semaphore have their own range, below the epoch.
+--   its ID         scored by its ticket. A lock and each size of a semaphore have their own span, below the epoch.
 --   '~' and its ID scored by the end of its lease, from the epoch on.
--- A reader has a third, '+' and its ID, with the score 3e15.
+-- A reader has a third, '+' and its ID, with reader_score.
 -- The member '~' is the end of the newest lease. The key expires with that lease, so its countdown is
 -- the queue's clock. The documented ACL does not allow TIME.
-local queue, epoch, lease = KEYS[1], 2e15, 1350
+local queue, lease = KEYS[1], 1350
+local span, epoch, reader_score = 1000000000000, 2000000000000000, 3000000000000000
 
 local function lease_end(waiter)
-  return tonumber(redis.call('ZSCORE', queue, '~' .. waiter) or 0)
+  return score_of(queue, '~' .. waiter) or 0
 end
 
 local ttl, now = redis.call('PTTL', queue), epoch

@@ -17,8 +17,8 @@ if ttl == -2 and action ~= 'join' then
 end
 local shared = ARGV[3] == 'shared'
 local permits = shared and '0' or ARGV[3]
-local low = permits * 1e12
-local high = low + 1e12
+local low = permits * span
+local high = low + span
 
 -- remove returns whether the waiter was in the queue.
 local function remove(waiter)
@@ -42,9 +42,9 @@ local offset = low == 0 and 0 or redis.call('ZCOUNT', queue, 0, low)
 
 -- at returns the waiter with the given number of others ahead of it, and its ticket.
 local function at(rank)
-  local found = redis.call('ZRANGE', queue, offset + rank, offset + rank, 'WITHSCORES')
-  if found[1] and tonumber(found[2]) < high then
-    return found[1], found[2] - low
+  local waiter, score = member_at(queue, offset + rank)
+  if waiter and score < high then
+    return waiter, score - low
   end
 end
 
@@ -72,7 +72,7 @@ local function next_expiry()
     return moved > 0 and moved or lease_end((at(0)))
   end
   local from = redis.call('ZCOUNT', queue, 0, epoch - 1)
-  return redis.call('ZRANGE', queue, from, from, 'WITHSCORES')[2]
+  return select(2, member_at(queue, from))
 end
 
 local before = place()
@@ -94,7 +94,7 @@ if action == 'join' then
   redis.call('ZADD', queue, low + ticket, me, now + lease, '~' .. me, now + lease, '~')
   redis.call('PEXPIRE', queue, lease)
   if shared then
-    redis.call('ZADD', queue, 3e15, '+' .. me)
+    redis.call('ZADD', queue, reader_score, '+' .. me)
   end
   local ahead = place()
   if ahead > 0 and (before == 0 or swept) then
@@ -115,7 +115,7 @@ if before == 0 then
 end
 if ARGV[6] == 'readers' then
   local rank, waiter = 0, at(0)
-  while waiter and redis.call('ZSCORE', queue, '+' .. waiter) do
+  while waiter and score_of(queue, '+' .. waiter) do
     if notify(waiter, 'readers') then
       rank = rank + 1
     else
@@ -137,4 +137,4 @@ local waiting = redis.call('ZCOUNT', queue, low, high)
 if waiting == 0 and redis.call('ZCOUNT', queue, 0, epoch - 1) == 0 then
   redis.call('DEL', queue)
 end
-return waiting - (shared and redis.call('ZCOUNT', queue, 3e15, 3e15) or 0)
+return waiting - (shared and redis.call('ZCOUNT', queue, reader_score, reader_score) or 0)

@@ -23,13 +23,13 @@ local marker = '\30readers'
 local time = redis.call('TIME')
 local now = time[1] * 1000 + math.floor(time[2] / 1000)
 local value = redis.call('GET', key)
-local expiry = tonumber(redis.call('ZSCORE', readers, token) or -1)
+local expiry = score_of(readers, token) or -1
 local holds = value == marker and expiry >= now
 
 -- settle makes both keys expire with the last reader, and reports whether there is one. It also removes
 -- some expired entries.
 local function settle()
-  local last = tonumber(redis.call('ZRANGE', readers, -1, -1, 'WITHSCORES')[2] or -1)
+  local last = select(2, member_at(readers, -1)) or -1
   if last < now then
     return false
   end
@@ -91,9 +91,9 @@ elseif value and value ~= marker then
 elseif holds and action ~= 'repair' then
   return 2
 elseif action == 'arrive' then
-  -- See entries.lua: a lock's waiters have the scores up to 1e12, and each reader among them also has 3e15.
-  local queue = KEYS[#KEYS]
-  if redis.call('ZCOUNT', queue, 0, 1e12) > redis.call('ZCOUNT', queue, 3e15, 3e15) then
+  -- See entries.lua: a lock's waiters have the scores of the first span, and each reader among them also has reader_score.
+  local queue, span, reader_score = KEYS[#KEYS], 1000000000000, 3000000000000000
+  if redis.call('ZCOUNT', queue, 0, span) > redis.call('ZCOUNT', queue, reader_score, reader_score) then
     return {'\30queue', -1}
   end
 end
