@@ -12,8 +12,8 @@ import (
 	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
-// guardVersions are the first and the latest released version with fencing tokens and the restart guard.
-var guardVersions = []string{versions.WithFences, versions.Previous()}
+// guardVersions are the first released version with fencing tokens and the restart guard, and the recent ones.
+var guardVersions = append(versions.Since(versions.WithQueue), versions.WithFences)
 
 // Fencing tokens increase as a lock alternates between versions, and Resume preserves them.
 func TestRollout_Fence(t *testing.T) {

@@ -102,6 +102,43 @@ func TestRollout_Readers(t *testing.T) {
 	}
 }
 
+// Readers of two versions hold together. Each excludes the writers of the other version, and is excluded by them.
+func TestRollout_MixedReaders(t *testing.T) {
+	t.Parallel()
+	for _, version := range versions.Since(versions.WithReaders) {
+		t.Run(version[:7]+" first", func(t *testing.T) { readTogether(t, version, versions.Current) })
+		t.Run(version[:7]+" second", func(t *testing.T) { readTogether(t, versions.Current, version) })
+	}
+}
+
+// readTogether has a reader of the first version outlast one of the second, whose writer waits for both.
+func readTogether(t *testing.T, first, second string) {
+	t.Helper()
+	three, nodes := startNodes(t)
+	long := start(t, versions.Build(t, first, "reader"), "a", nodes)
+	short := start(t, versions.Build(t, second, "reader"), "a", nodes)
+	writer := start(t, program(t, second), "a", nodes)
+	longToken := long.acquire()
+	awaitKey(t, three, "a", 1)
+	shortToken := short.acquire()
+	long.expect("extend", longToken)
+	short.expect("extend", shortToken)
+	writer.expect("try", "taken by \x1ereaders")
+
+	short.expect("unlock", shortToken)
+	writer.expect("try", "taken by \x1ereaders")
+	writer.expect("wait", "waiting")
+	long.expect("extend", longToken)
+	long.expect("unlock", longToken)
+	token := writer.token()
+
+	long.expect("try", "is taken")
+	long.send("wait")
+	writer.expect("extend", token)
+	writer.expect("unlock", token)
+	long.token()
+}
+
 // Clients with a hook that prefixes keys lock the same key in both versions. The version
 // WithFences is left out because it bypasses hooks.
 func TestRollout_PrefixHook(t *testing.T) {

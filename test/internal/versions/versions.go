@@ -20,10 +20,11 @@ const (
 	WithFences   = "1855f2108bbfd63449b1161357c352ebbf538dc9" // and with the restart guard
 	WithRecipes  = "1fa0f1c989df9c3feebbcf7a6b132b756de16d99" // and with clusters
 	WithQueue    = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
+	WithReaders  = "b93848d99f3af71dfe9e4dd3f63e898ff9150251"
 )
 
 // released lists them in order.
-var released = []string{BeforeFences, WithFences, WithRecipes, WithQueue}
+var released = []string{BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders}
 
 // Current is the version of the working tree.
 const Current = "current"

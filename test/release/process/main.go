@@ -106,7 +106,7 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 		switch {
 		case errors.Is(err, redlock.ErrTaken):
 			state, _ := m.Inspect(ctx, resource)
-			fmt.Println("taken by", state.Token)
+			fmt.Println("taken by", holder(reflect.ValueOf(state)))
 		case errors.Is(err, redlock.ErrNoExpiry):
 			fmt.Println("no expiry")
 		case errors.Is(err, redlock.ErrNoQuorum):
@@ -119,6 +119,15 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 			fmt.Println(lock.Token())
 		}
 	}
+}
+
+// holder returns the token in a result of Inspect. For readers it returns their marker, which versions
+// without the field Shared report as the token.
+func holder(state reflect.Value) string {
+	if shared := state.FieldByName("Shared"); shared.IsValid() && shared.Bool() {
+		return "\x1ereaders"
+	}
+	return state.FieldByName("Token").String()
 }
 
 // loop acquires until the process is killed, and reports when it has had 20 turns.
