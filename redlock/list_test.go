@@ -89,6 +89,16 @@ func TestList_OtherStrings(t *testing.T) {
 	})
 }
 
+// A resource whose name resembles that of a queue does not make List reveal a string of the application.
+func TestList_QueueLookalike(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].Set("cache", "secret", time.Minute)
+		r.mustLock(r.Manager, "{1}:{1}:queue:cache", asReader)
+		requireListed(t, r.List, "", "{1}:{1}:queue:cache")
+	})
+}
+
 // The text after the @ of a value that resembles a token appears only if something else suggests a lock.
 func TestList_Lookalike(t *testing.T) {
 	t.Parallel()

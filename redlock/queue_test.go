@@ -3,7 +3,9 @@ package redlock_test
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -525,5 +527,84 @@ func TestQueue_InspectMany(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "Waiting", state.Waiting, 200)
 		require.Between(t, "len(Waiters)", len(state.Waiters), 50, 200)
+	})
+}
+
+// lastTag is the rule of Redis Cloud's standard hashing policy. Redis Cluster takes the first tag instead.
+var lastTag = regexp.MustCompile(`^.*\{(.*)\}`)
+
+// slotByLastTag returns the slot of key under that policy.
+func slotByLastTag(key string) uint16 {
+	if match := lastTag.FindStringSubmatch(key); match != nil {
+		key = match[1]
+	}
+	var crc uint16 // CRC-16/XMODEM
+	for _, b := range []byte(key) {
+		crc ^= uint16(b) << 8
+		for range 8 {
+			crc = crc<<1 ^ crc>>15*0x1021
+		}
+	}
+	return crc % 16384
+}
+
+// shardByLastTag makes n refuse a script whose keys are in different slots. It returns the refused keys so far.
+func shardByLastTag(n *fakeredis.Node) (refused func() []string) {
+	var mu sync.Mutex
+	var all []string // guarded by mu
+	n.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+		if !strings.HasPrefix(c.Name, "EVAL") {
+			return a
+		}
+		count, _ := strconv.Atoi(c.Args[1])
+		keys := c.Args[2 : 2+count]
+		if slices.ContainsFunc(keys, func(key string) bool { return slotByLastTag(key) != slotByLastTag(keys[0]) }) {
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, keys...)
+			a.Reply = "-CROSSSLOT Keys in request don't hash to the same slot\r\n"
+		}
+		return a
+	})
+	return func() []string {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(all)
+	}
+}
+
+// Readers, waiters and permits work behind a proxy that shards by a key's last hash tag. It refuses only
+// a survey of permits, which is then sent key by key.
+func TestQueue_LastHashTag(t *testing.T) {
+	t.Parallel()
+	resources := map[string]string{
+		"plain": "a", "tag": "{user}:a", "two tags": "{user}:{a}", "empty tag": "a{}", "open brace": "a{b",
+		"nested": "{{a}}", "infix": "{a}:queue:b",
+	}
+	forEachCase(t, 1, redlock.Config{}, resources, func(t *testing.T, r *rig, resource string) {
+		refused := shardByLastTag(r.nodes[0])
+		handOn := func(held *redlock.Lock, opts ...redlock.LockOption) *redlock.Lock {
+			won := r.lockAsync(r.newManager(redlock.Config{}), resource, opts...)
+			faketime.Advance(2 * time.Second)
+			r.mustExtend(held, time.Minute)
+			listing, err := r.List(t.Context(), resource)
+			require.NoError(t, err)
+			require.Equal(t, "the first listed resource", listing.Locks[0].Resource, resource)
+			require.Equal(t, "its waiters", listing.Locks[0].Waiting, 1)
+			r.mustUnlock(held)
+			return <-won
+		}
+		writer := handOn(r.mustLock(r.Manager, resource, asReader))
+		r.mustUnlock(handOn(writer, asReader))
+		r.mustLock(r.Manager, resource, asReader)
+		require.NoError(t, r.ForceUnlock(t.Context(), resource))
+		require.Equal(t, "refused keys", fmt.Sprint(refused()), "[]")
+
+		permit := redlock.WithPermits(2)
+		r.mustLock(r.Manager, resource, permit)
+		r.mustUnlock(handOn(r.mustLock(r.Manager, resource, permit), permit))
+		for _, key := range refused() {
+			require.Equal(t, "a refused key without its number", strings.TrimRight(key, "01"), resource+":")
+		}
 	})
 }

@@ -59,7 +59,7 @@ type lockScan struct {
 
 func (s *lockScan) run(ctx context.Context) error {
 	pattern := globEscaper.Replace(s.prefix) + "*"
-	if err := s.each(ctx, ReservedPrefix+"*}"+queueInfix+pattern, "zset", s.addQueues); err != nil {
+	if err := s.each(ctx, ReservedPrefix+"*}:{*}"+queueInfix+pattern, "zset", s.addQueues); err != nil {
 		return err
 	}
 	err := s.each(ctx, pattern, "string", s.addStrings)
@@ -90,8 +90,10 @@ func (s *lockScan) each(ctx context.Context, pattern, keyType string, add func(c
 
 func (s *lockScan) addQueues(_ context.Context, queues []string) error {
 	for _, queue := range queues {
-		_, key, _ := strings.Cut(queue, queueInfix)
-		s.found.Keys[key] = true
+		// The pattern also matches the queues of other versions, and the readers of a resource with such a name.
+		if _, key, _ := strings.Cut(queue, queueInfix); queue == (Queue{Key: key}).name() {
+			s.found.Keys[key] = true
+		}
 	}
 	return nil
 }

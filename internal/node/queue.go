@@ -18,14 +18,15 @@ type Queue struct {
 	Shared  bool   // the waiters are readers, which have one order with those of the lock
 }
 
-// queueInfix precedes the resource's key in the name of its queue. The ACL pattern
-// redlock:{*}:queue:* covers that name, and the incompatible queue of wire version 2678721f.
-const queueInfix = ":{2}:queue:"
+// queueInfix precedes the resource's key in the name of its queue.
+const queueInfix = ":queue:"
 
 // InviteReaders goes to all readers up to the next writer, if it is the only invitation.
 const InviteReaders = "readers"
 
-func (q Queue) name() string { return "redlock:" + q.tag() + queueInfix + q.Key }
+// name differs from that of the incompatible queue of wire version 2678721f by a second tag, so that the ACL
+// pattern redlock:{*}:queue:* covers both. The tags are equal, because Redis Cloud can hash a key's last tag.
+func (q Queue) name() string { return "redlock:" + q.tag() + ":" + q.tag() + queueInfix + q.Key }
 
 func (q Queue) tag() string { return slotTags()[slotOf(q.Key)] }
 
