@@ -109,7 +109,8 @@ func isRefusal(r *link.Reply) bool {
 
 func (n *Node) refuseQueuesLocked(result *Result) {
 	if n.queueRefusal.result == nil {
-		n.cfg.Log(slog.LevelWarn, "redlock: node refuses the queue of waiters; they are not served in order",
+		n.cfg.Log(slog.LevelWarn,
+			"redlock: node refuses the queue of waiters; they are not served in order, and readers can starve writers",
 			"error", result.Err, "remedy", "redlock doctor names the ACL permissions to grant")
 	}
 	n.queueRefusal = refusal{result: result, until: time.Now().Add(refusalTime)}
