@@ -4,7 +4,7 @@ package integration
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -51,8 +51,9 @@ var events = []event{
 //
 //   - A new manager can acquire a lock, and so can a running one.
 //   - A manager uses few of the application's connections.
-//   - A renewed lock keeps its key, and is renewed again.
-//   - No lock has two holders.
+//   - A renewed lock, reader or permit keeps its key, and is renewed again.
+//   - No lock has two holders, no writer holds beside a reader, and no semaphore has too many holders.
+//   - Contending locks, writers, readers and permits all get turns again.
 //
 // The tests of package redlock bound, in fake time, how long a recovery takes, and check that
 // a lock with the default TTL outlasts it.
@@ -85,10 +86,10 @@ type scenario struct {
 	topology   topology
 	network    *network
 	fleets     []*fleet
-	contention contention
+	contention *contention
 }
 
-// A fleet is the services of one kind. The idle one only renews its lock, so it sees no redirect
+// A fleet is the services of one kind. The idle one only renews its locks, so it sees no redirect
 // or error until the event is complete.
 type fleet struct {
 	kind       nodeKind
@@ -105,23 +106,20 @@ func runScenario(t *testing.T, top topology, e event) {
 	defer s.close()
 	stopLoad := s.startLoad(t.Context())
 	defer stopLoad()
+	lead := time.After(leadTime)
 	s.awaitContention(t)
-	time.Sleep(leadTime)
+	<-lead
 
 	e.run(t, s)
-	leases := map[*service]time.Time{}
-	for _, f := range s.fleets {
-		for _, p := range f.services() {
-			leases[p] = p.held.Until()
-		}
-	}
+	leases := s.leases()
 	s.checkRecovery(t.Context())
 	s.awaitContention(t)
-	for p, until := range leases {
-		if err := p.awaitRenewal(t.Context(), until); err != nil {
-			p.failf("the lock was not renewed: %v", err)
+	for _, l := range leases {
+		if err := l.awaitRenewal(t.Context()); err != nil {
+			l.holder.failf("the %s was not renewed: %v", l.name, err)
 		}
 	}
+	s.checkExclusion(t.Context())
 	stopLoad()
 	for _, f := range s.fleets {
 		for _, p := range f.services() {
@@ -138,7 +136,7 @@ func runScenario(t *testing.T, top topology, e event) {
 }
 
 func startScenario(t *testing.T, top topology) *scenario {
-	s := &scenario{topology: top, network: new(network)}
+	s := &scenario{topology: top, network: new(network), contention: newContention()}
 	for _, kind := range top.kinds() {
 		s.fleets = append(s.fleets, &fleet{
 			kind: kind,
@@ -147,6 +145,30 @@ func startScenario(t *testing.T, top topology) *scenario {
 		})
 	}
 	return s
+}
+
+func (s *scenario) leases() (leases []lease) {
+	for _, f := range s.fleets {
+		for _, p := range f.services() {
+			for _, h := range p.held {
+				for _, lock := range h.locks {
+					leases = append(leases, lease{p, h.name, lock, lock.Until()})
+				}
+			}
+		}
+	}
+	return leases
+}
+
+// checkExclusion checks that every service still excludes others from what it holds.
+func (s *scenario) checkExclusion(ctx context.Context) {
+	var checks sync.WaitGroup
+	for _, f := range s.fleets {
+		for _, p := range f.services() {
+			checks.Go(func() { p.checkExclusion(ctx) })
+		}
+	}
+	checks.Wait()
 }
 
 // close closes all managers at once, before the servers that the event has added stop.
@@ -168,7 +190,7 @@ func (s *scenario) startLoad(ctx context.Context) (stop func()) {
 
 	var load sync.WaitGroup
 	for _, f := range s.fleets {
-		load.Go(func() { f.busy.work(ctx, &s.contention) })
+		load.Go(func() { f.busy.work(ctx, s.contention) })
 	}
 	return func() {
 		cancel()
@@ -239,13 +261,16 @@ const (
 	pauseTime     = 3 * time.Second // of writes, at least
 )
 
-// awaitContention returns when the contended lock has been acquired again.
+// awaitContention returns when each role has had another turn.
 func (s *scenario) awaitContention(t *testing.T) {
 	t.Helper()
-	before := s.contention.turns.Load()
+	before := s.contention.countTurns()
 	require.Eventually(t, func() error {
-		if s.contention.turns.Load() == before {
-			return errors.New("nobody acquires the contended lock")
+		now := s.contention.countTurns()
+		for _, r := range roles {
+			if now[r] == before[r] {
+				return fmt.Errorf("no contending %s gets a turn", r.name)
+			}
 		}
 		return nil
 	})
