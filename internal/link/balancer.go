@@ -53,12 +53,15 @@ func (b *BalancerCheck) Run(
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/2)
 	defer cancel()
 	patience := max(witnessRoundTrips*handshake, minWitnessWait)
+	if b.suspect { // the other master may be far away
+		patience = time.Until(deadline)
+	}
 	for needed := b.witnessesNeeded(); needed > 0; {
 		witnesses := summon(ctx)
 		needed -= cap(witnesses)
 		agreed, complete := hear(ctx, witnesses, server.RunID, patience)
 		if !agreed {
-			*b = BalancerCheck{suspect: true}
+			b.Suspect()
 			return ErrOtherServer
 		}
 		if !complete {
@@ -68,6 +71,9 @@ func (b *BalancerCheck) Run(
 	*b = BalancerCheck{Verified: server.RunID}
 	return nil
 }
+
+// Suspect records that a witness has reached another master.
+func (b *BalancerCheck) Suspect() { *b = BalancerCheck{suspect: true} }
 
 func (b *BalancerCheck) witnessesNeeded() int {
 	switch {

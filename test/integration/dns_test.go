@@ -5,15 +5,18 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -46,28 +49,41 @@ func TestDNS_Failure(t *testing.T) {
 	q.wantFree(t, lock.Resource())
 }
 
-// A forwarder gives a server a second loopback address.
+// A forwarder gives a server another loopback address.
 type forwarder struct {
 	host  string
 	conns atomic.Int64 // that it has accepted
 }
 
-func startForwarder(t *testing.T, port int, to *servers.Server) *forwarder {
-	f := &forwarder{host: "127.0.0.2"}
-	listener, err := net.Listen("tcp", net.JoinHostPort(f.host, strconv.Itoa(port)))
-	if err != nil {
-		f.host = "::1" // macOS has only one IPv4 loopback address
-		listener, err = net.Listen("tcp", net.JoinHostPort(f.host, strconv.Itoa(port)))
+// startForwarder listens on the nth loopback address, counting from 1. macOS has only two, the second
+// of them for IPv6, so it returns nil for a further one that does not exist.
+func startForwarder(t *testing.T, n, port int, to string) *forwarder {
+	f := &forwarder{host: fmt.Sprintf("127.0.0.%d", n)}
+	err := f.listen(t, port, to)
+	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+		if n > 2 {
+			return nil
+		}
+		f.host = "::1"
+		err = f.listen(t, port, to)
 	}
 	require.NoError(t, err)
+	return f
+}
+
+func (f *forwarder) listen(t *testing.T, port int, to string) error {
+	listener, err := net.Listen("tcp", net.JoinHostPort(f.host, strconv.Itoa(port)))
+	if err != nil {
+		return err
+	}
 	t.Cleanup(func() { listener.Close() })
 	go func() {
 		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
 			f.conns.Add(1)
-			go forward(client, to.Addr)
+			go forward(client, to)
 		}
 	}()
-	return f
+	return nil
 }
 
 func forward(client net.Conn, to string) {
@@ -87,7 +103,7 @@ func forward(client net.Conn, to string) {
 func TestDNS_MovedName(t *testing.T) {
 	t.Parallel()
 	both := servers.StartN(t, servers.Default, 2, servers.Options{})
-	second := startForwarder(t, both[0].Port, both[1])
+	second := startForwarder(t, 2, both[0].Port, both[1].Addr)
 	record := zone.add("moved.test", loopback.Host)
 	node := redlock.Addr("moved.test", both[0].Port)
 	running := open(t, node)
@@ -117,19 +133,13 @@ func TestDNS_NewAddress(t *testing.T) {
 			if target == "replica" {
 				to = startReplica(t, master)
 			}
-			second := startForwarder(t, master.Port, to)
+			second := startForwarder(t, 2, master.Port, to.Addr)
 			record := zone.add(target+".test", loopback.Host)
 			m := open(t, redlock.Addr(target+".test", master.Port))
 			require.NoError(t, cycle(t.Context(), m, "job"))
 
 			record.set(second.host)
-			want := record.answers.Load() + 3 // a check, its dial, and the next check
-			require.Eventually(t, func() error {
-				if got := record.answers.Load(); got < want {
-					return fmt.Errorf("%d lookups, want %d", got, want)
-				}
-				return nil
-			})
+			awaitLookups(t, record, 2) // the first check is complete when the second begins
 			require.NoError(t, cycle(t.Context(), m, "job"))
 			if n := second.conns.Load(); target == "same" && n != 1 {
 				t.Errorf("%d connections to the new address, want only one to identify it", n)
@@ -138,13 +148,177 @@ func TestDNS_NewAddress(t *testing.T) {
 	}
 }
 
+// awaitLookups returns when record has been looked up n more times.
+func awaitLookups(t *testing.T, record *dnsRecord, n int64) {
+	t.Helper()
+	want := record.answers.Load() + n
+	require.Eventually(t, func() error {
+		if got := record.answers.Load(); got < want {
+			return fmt.Errorf("%d lookups, want %d", got, want)
+		}
+		return nil
+	})
+}
+
 // A host name works although its server cannot be identified, because the ACL denies INFO.
 func TestDNS_NoRunID(t *testing.T) {
 	t.Parallel()
 	s := servers.Start(t, servers.Default, servers.Options{Users: []string{"locker on >secret ~* &* +@all -@dangerous"}})
-	zone.add("anonymous.test", loopback.Host)
+	zone.add("anonymous.test", hostsFor(t, s.Port, s.Addr)...)
 	m := open(t, redlock.Node{Host: "anonymous.test", Port: s.Port, Username: "locker", Password: "secret"})
 	for range 20 {
 		require.NoError(t, cycle(t.Context(), m, "job"))
 	}
+}
+
+// hostsFor returns the address of the server on port, and a new address with that port for each of the others.
+func hostsFor(t *testing.T, port int, others ...string) []string {
+	hosts := []string{loopback.Host}
+	for i, other := range others {
+		if f := startForwarder(t, i+2, port, other); f != nil {
+			hosts = append(hosts, f.host)
+		}
+	}
+	return hosts
+}
+
+// checkRefused returns nil if m refuses its node as a load balancer.
+func checkRefused(t *testing.T, m *redlock.Manager) error {
+	return checkConfigError(cycle(t.Context(), m, newResource(t)), "nodes[0]", "load balancer")
+}
+
+// addressWait is how long a new connection waits at least for the other addresses of its host name.
+const addressWait = 100 * time.Millisecond
+
+// wantRefusedAtOnce returns a new manager that has refused node at first use.
+func wantRefusedAtOnce(t *testing.T, node redlock.Node) (m *redlock.Manager) {
+	t.Helper()
+	repeatIfSlow(t, addressWait, func() error {
+		m = open(t, node)
+		return checkRefused(t, m)
+	})
+	return m
+}
+
+// Every manager refuses a host name with the addresses of several masters before it grants a lock, and
+// accepts it once it has only one.
+func TestDNS_SeveralMasters(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	secure := servers.Options{Password: "secret", TLS: &servers.TLS{CA: ca, Cert: ca.WrongName(t)}}
+	for name, c := range map[string]struct {
+		host     string
+		options  servers.Options
+		others   []int // the master behind each further address
+		shuffles bool
+	}{
+		"two":      {host: "two.test", others: []int{1}},
+		"shuffled": {host: "shuffled.test", others: []int{1, 2}, shuffles: true},
+		"many":     {host: "many.test", others: []int{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0}, shuffles: true},
+		"TLS":      {host: "elsewhere.invalid", others: []int{1}, options: secure}, // the certificate has only this name
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			masters := servers.StartN(t, servers.Default, slices.Max(c.others)+1, c.options)
+			var others []string
+			for _, i := range c.others {
+				others = append(others, masters[i].Addr)
+			}
+			record := zone.add(c.host, hostsFor(t, masters[0].Port, others...)...)
+			record.shuffles.Store(c.shuffles)
+			node := redlock.Node{Host: c.host, Port: masters[0].Port, Password: c.options.Password}
+			if c.options.TLS != nil {
+				node.TLSConfig = ca.Config(t)
+			}
+			for range 5 {
+				wantRefusedAtOnce(t, node).Close(t.Context())
+			}
+			m := wantRefusedAtOnce(t, node)
+
+			record.set(loopback.Host)
+			require.Eventually(t, func() error { return cycle(t.Context(), m, "job") })
+		})
+	}
+}
+
+// A running manager refuses a host name that gains a master, although its connection still works.
+func TestDNS_AddedMaster(t *testing.T) {
+	t.Parallel()
+	both := servers.StartN(t, servers.Default, 2, servers.Options{})
+	record := zone.add("added.test", loopback.Host)
+	m := open(t, redlock.Addr("added.test", both[0].Port))
+	require.NoError(t, cycle(t.Context(), m, "job"))
+
+	record.set(hostsFor(t, both[0].Port, both[1].Addr)...)
+	require.Eventually(t, func() error { return checkRefused(t, m) })
+	record.set(loopback.Host)
+	require.Eventually(t, func() error { return cycle(t.Context(), m, newResource(t)) })
+}
+
+// A master that is somewhat farther away than the first is found before a lock is granted. One that is too
+// far away for that is found at the next lookup, and later connections wait for it.
+func TestDNS_DistantMaster(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T, host string, rtt time.Duration) redlock.Node {
+		t.Parallel()
+		both := servers.StartN(t, servers.Default, 2, servers.Options{})
+		zone.add(host, hostsFor(t, both[0].Port, proxy.StartRelay(t, both[1].Addr, rtt).Addr)...)
+		return redlock.Addr(host, both[0].Port)
+	}
+	t.Run("near", func(t *testing.T) {
+		wantRefusedAtOnce(t, start(t, "near.test", addressWait/10))
+	})
+	t.Run("far", func(t *testing.T) {
+		m := open(t, start(t, "far.test", 2*addressWait))
+		require.Eventually(t, func() error { return checkRefused(t, m) })
+	})
+}
+
+// A host name works if its other addresses lead to no other master.
+func TestDNS_OneMaster(t *testing.T) {
+	t.Parallel()
+	for name, hosts := range map[string]func(*testing.T, *servers.Server) []string{
+		"proxies": func(t *testing.T, s *servers.Server) []string { return hostsFor(t, s.Port, s.Addr, s.Addr) },
+		"refused": func(*testing.T, *servers.Server) []string { return []string{loopback.Host, "::1"} },
+		"replicas": func(t *testing.T, s *servers.Server) []string {
+			replica := servers.Start(t, servers.Default, servers.Options{Config: []string{"replicaof " + absentMaster}})
+			return hostsFor(t, s.Port, replica.Addr)
+		},
+		"silent": func(t *testing.T, s *servers.Server) []string {
+			silent := proxy.Start(t, s.Addr)
+			silent.Handle(func(proxy.Message) proxy.Action { return proxy.Silence })
+			return hostsFor(t, s.Port, silent.Addr)
+		},
+		"ipv6": func(t *testing.T, s *servers.Server) []string {
+			f := &forwarder{host: "::1"}
+			if err := f.listen(t, s.Port, s.Addr); err != nil {
+				t.Logf("without IPv6, the address is only unreachable: %v", err)
+			}
+			return []string{loopback.Host, f.host}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := servers.Start(t, servers.Default, servers.Options{})
+			zone.add(name+".test", hosts(t, s)...)
+			require.NoError(t, cycle(t.Context(), open(t, redlock.Addr(name+".test", s.Port)), "job"))
+		})
+	}
+}
+
+// The members of a cluster may share a host name.
+func TestDNS_Cluster(t *testing.T) {
+	t.Parallel()
+	members := servers.StartCluster(t, servers.Default, servers.ClusterOptions{}).Masters
+	zone.add("cluster.test", hostsFor(t, members[0].Port, members[1].Addr, members[2].Addr)...)
+	require.NoError(t, cycle(t.Context(), open(t, redlock.Addr("cluster.test", members[0].Port)), "job"))
+}
+
+// Sentinels may share a host name.
+func TestDNS_Sentinels(t *testing.T) {
+	t.Parallel()
+	all := servers.StartSentinels(t, servers.Default, servers.SentinelOptions{Masters: []string{sentinelMaster}}).Servers
+	zone.add("sentinels.test", hostsFor(t, all[0].Port, all[1].Addr, all[2].Addr)...)
+	node := redlock.Node{Sentinels: []string{fmt.Sprint("sentinels.test:", all[0].Port)}, Master: sentinelMaster}
+	require.NoError(t, cycle(t.Context(), open(t, node), "job"))
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/netip"
+	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -57,7 +60,7 @@ func (z *dnsZone) answer(m *dnsmessage.Message) {
 		m.RCode = dnsmessage.RCodeServerFailure
 		return
 	}
-	for _, text := range *record.addresses.Load() {
+	for _, text := range record.next() {
 		resource := dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: q.Name, Class: q.Class}}
 		switch address := netip.MustParseAddr(text); {
 		case q.Type == dnsmessage.TypeA && address.Is4():
@@ -77,11 +80,21 @@ func (z *dnsZone) answer(m *dnsmessage.Message) {
 // A dnsRecord has the addresses of a host name.
 type dnsRecord struct {
 	addresses atomic.Pointer[[]string]
+	shuffles  atomic.Bool  // each answer has a random order
 	fails     atomic.Bool  // queries get SERVFAIL
 	answers   atomic.Int64 // that have had an address
 }
 
 func (r *dnsRecord) set(addresses ...string) { r.addresses.Store(&addresses) }
+
+// next returns the addresses in the order of the next answer.
+func (r *dnsRecord) next() []string {
+	addresses := slices.Clone(*r.addresses.Load())
+	if r.shuffles.Load() {
+		rand.Shuffle(len(addresses), reflect.Swapper(addresses))
+	}
+	return addresses
+}
 
 func (z *dnsZone) add(host string, addresses ...string) *dnsRecord {
 	r := new(dnsRecord)

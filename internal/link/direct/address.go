@@ -14,30 +14,34 @@ import (
 
 // An address must lead to one master, and keep leading to it. Only further connections can show that.
 
-// checkBalancer runs the [link.BalancerCheck] for a new connection. early, if not nil, is its first witness.
+// checkBalancer runs the [link.BalancerCheck] for a new connection. early, if not nil, has its first witnesses.
 func (d *Transport) checkBalancer(
-	ctx context.Context, server *link.Server, handshake time.Duration, login login, early link.Witnesses,
+	ctx context.Context, server *link.Server, handshake time.Duration, login login, early <-chan link.Witnesses,
 ) error {
 	return d.balancer.Run(ctx, server, handshake, func(ctx context.Context) link.Witnesses {
-		witness := early
-		early = nil
-		if witness == nil {
-			witness = d.summon(ctx, login)
+		if early == nil {
+			return d.summon(ctx, login, d.lookUp(ctx))
 		}
-		return witness
+		witnesses := <-early
+		early = nil
+		return witnesses
 	})
 }
 
-// summon starts one witness for a [link.BalancerCheck].
-func (d *Transport) summon(ctx context.Context, login login) link.Witnesses {
-	witness := make(link.Witnesses, 1)
-	d.Go(func() { witness <- d.currentMaster(ctx, login) })
-	return witness
+// summonEarly starts the first witnesses without waiting for the lookup.
+func (d *Transport) summonEarly(ctx context.Context, login login) <-chan link.Witnesses {
+	early := make(chan link.Witnesses, 1)
+	d.Go(func() { early <- d.summon(ctx, login, d.lookUp(ctx)) })
+	return early
 }
 
-// currentMaster returns the run_id of the master that a new connection reaches, or "".
-func (d *Transport) currentMaster(ctx context.Context, login login) string {
-	return link.MasterID(d.execAside(ctx, d.cfg.Address, login, link.WitnessCommands...))
+// summon starts a witness for each address. One that dialed a host name could get the same address every time.
+func (d *Transport) summon(ctx context.Context, login login, addresses []string) link.Witnesses {
+	witnesses := make(link.Witnesses, len(addresses))
+	for _, address := range addresses {
+		d.Go(func() { witnesses <- link.MasterID(d.execAside(ctx, address, login, link.WitnessCommands...)) })
+	}
+	return witnesses
 }
 
 // closesOnHello reports whether the server replies to PING, but disconnects when asked what it is.
@@ -53,7 +57,11 @@ func (d *Transport) closesOnHello(ctx context.Context, address string, login log
 func (d *Transport) execAside(
 	ctx context.Context, address string, login login, commands ...[]string,
 ) ([]link.Reply, error) {
-	socket, err := d.cfg.Dial(ctx, address, link.HostOf(address))
+	certified := d.cfg.Address // a certificate is for the host name, not for each of its addresses
+	if d.cfg.Resolver != nil {
+		certified = address
+	}
+	socket, err := d.cfg.Dial(ctx, address, link.HostOf(certified))
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +93,8 @@ func (d *Transport) distinct(dial link.Dialer) link.Dialer {
 	}
 }
 
-// A host name can move to another master while the old one stays a master and keeps its connections.
-// New processes would then lock on one server, and running ones on the other. Nothing on the
+// A host name can move to another master, or gain one, while the old one stays a master and keeps its
+// connections. New processes would then lock on one server, and running ones on the other. Nothing on the
 // connection shows that, so the name is looked up again.
 
 var errNameMoved = errors.New("the host name now leads to another master")
@@ -97,47 +105,46 @@ func (d *Transport) ownsName() bool {
 	return err != nil && d.cfg.Network == "tcp" && d.cfg.Dialer == nil && !d.anyServer
 }
 
-// watchName ends c when new connections reach another master, and returns when c has ended or cannot
-// be told from them. It dials only after the name's addresses have changed, which alone is no
+// watchName ends c when an address of the name leads to another master, and returns when c has ended or cannot
+// be told from other connections. It dials only after the addresses have changed, which alone is no
 // evidence: a proxy may have many, and list only some.
 func (d *Transport) watchName(c *conn) {
-	remote, isTCP := c.RemoteAddr().(*net.TCPAddr)
-	if !isTCP || c.server.RunID == "" {
-		return
-	}
-	known := []netip.Addr{remote.AddrPort().Addr()} // these lead to the server of c
-	for {
+	checked := []string{c.RemoteAddr().String()} // one of these leads to the server of c
+	for c.server.RunID != "" {
 		link.Sleep(c.ctx, link.CheckInterval, nil)
 		if c.ctx.Err() != nil {
 			return
 		}
-		current := d.lookUp(c.ctx)
-		if len(current) == 0 || overlap(current, known) {
-			continue
-		}
 		ctx, cancel := context.WithTimeout(c.ctx, d.cfg.ConnectTimeout)
-		master := d.currentMaster(ctx, d.newLogin(ctx))
-		cancel()
-		switch master {
-		case "": // keep a connection that works until there is a better one
-		case c.server.RunID:
-			known = append(known[:1], current...)
-		default:
-			c.end(errNameMoved)
+		if current := d.lookUp(ctx); !slices.Equal(current, checked) {
+			witnesses := d.summon(ctx, d.newLogin(ctx), current)
+			for range current {
+				switch <-witnesses {
+				case "": // keep a connection that works until there is a better one
+				case c.server.RunID:
+					checked = current
+				default:
+					d.balancer.Suspect()
+					c.end(errNameMoved)
+				}
+			}
 		}
+		cancel()
 	}
 }
 
-// lookUp returns the addresses of the host name, or none if that fails.
-func (d *Transport) lookUp(ctx context.Context) []netip.Addr {
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.ConnectTimeout)
-	defer cancel()
-	addresses, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", link.HostOf(d.cfg.Address))
+// lookUp returns the sorted addresses of the host name, or else the configured address.
+func (d *Transport) lookUp(ctx context.Context) (addresses []string) {
+	if !d.ownsName() {
+		return []string{d.cfg.Address}
+	}
+	host, port, _ := net.SplitHostPort(d.cfg.Address)
+	hosts, err := net.DefaultResolver.LookupHost(ctx, host)
+	if err != nil {
+		return []string{d.cfg.Address}
+	}
+	for _, host := range slices.Sorted(slices.Values(hosts)) {
+		addresses = append(addresses, net.JoinHostPort(host, port))
+	}
 	return addresses
-}
-
-func overlap(a, b []netip.Addr) bool {
-	return slices.ContainsFunc(a, func(x netip.Addr) bool {
-		return slices.ContainsFunc(b, func(y netip.Addr) bool { return x.Unmap() == y.Unmap() })
-	})
 }

@@ -60,11 +60,11 @@ func (d *Transport) open(ctx context.Context, address string, login login) (*con
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	check := !d.anyServer && d.cfg.Resolver == nil
-	// The first connection always needs a witness, which saves time by starting early. A user's Dialer
+	// The first connection always needs witnesses, which save time by starting early. A user's Dialer
 	// may not expect concurrent calls, and may have only one connection.
-	var early link.Witnesses
+	var early <-chan link.Witnesses
 	if check && !d.hasConnected && d.cfg.Dialer == nil {
-		early = d.summon(ctx, login)
+		early = d.summonEarly(ctx, login)
 	}
 	start := time.Now()
 	socket, err := d.cfg.Dial(ctx, address, link.HostOf(address))
@@ -72,7 +72,7 @@ func (d *Transport) open(ctx context.Context, address string, login login) (*con
 		return nil, err
 	}
 	if check && !d.hasConnected && early == nil {
-		early = d.summon(ctx, login)
+		early = d.summonEarly(ctx, login)
 	}
 	c := newConn(d, socket, address)
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
