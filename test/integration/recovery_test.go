@@ -16,10 +16,11 @@ import (
 
 // An event is a routine change of the servers or of the network.
 type event struct {
-	name    string
-	options servers.Options
-	prepare func(*testing.T, topology) // optional; runs before the managers start
-	run     func(*testing.T, *scenario)
+	name      string
+	options   servers.Options
+	movesKeys bool                       // to another master
+	prepare   func(*testing.T, topology) // optional; runs before the managers start
+	run       func(*testing.T, *scenario)
 }
 
 var events = []event{
@@ -28,14 +29,15 @@ var events = []event{
 		time.Sleep(downTime)
 		s.topology.master().Restart(t)
 	}},
-	{name: "failover", run: func(t *testing.T, s *scenario) { s.topology.failover(t, s.network) }},
-	{name: "scale-out", run: func(t *testing.T, s *scenario) {
+	{name: "failover", movesKeys: true, run: func(t *testing.T, s *scenario) { s.topology.failover(t, s.network) }},
+	{name: "scale-out", movesKeys: true, run: func(t *testing.T, s *scenario) {
 		s.topology.scaleOut(t, func() { s.checkRecovery(t.Context()) })
 	}},
 	{
-		name:    "scale-in",
-		prepare: func(t *testing.T, top topology) { top.scaleOut(t, func() {}) },
-		run:     func(t *testing.T, s *scenario) { s.topology.scaleIn(t) },
+		name:      "scale-in",
+		movesKeys: true,
+		prepare:   func(t *testing.T, top topology) { top.scaleOut(t, func() {}) },
+		run:       func(t *testing.T, s *scenario) { s.topology.scaleIn(t) },
 	},
 	{name: "moved-name", run: func(t *testing.T, s *scenario) { s.topology.moveName(t, s.network) }},
 	{name: "silent-drop", run: func(_ *testing.T, s *scenario) { s.network.drop(dropSilently) }},
@@ -121,11 +123,13 @@ func runScenario(t *testing.T, top topology, e event) {
 	}
 	s.checkExclusion(t.Context())
 	stopLoad()
+	_, isCluster := top.(*shardSet)
+	redirects := isCluster && e.movesKeys
 	for _, f := range s.fleets {
 		for _, p := range f.services() {
 			t.Run(p.name, func(t *testing.T) {
 				if p.client != nil {
-					checkInUse(t, p.meter.peakInUse())
+					checkInUse(t, p.meter.peakInUse(), redirects)
 				}
 				for _, failure := range slices.Compact(p.failures) {
 					t.Error(failure)
@@ -236,7 +240,8 @@ func (s *scenario) checkReads(ctx context.Context) {
 // checkInUse checks the commands for which a manager has occupied connections of the application's
 // client on one server at the same time: at most four pipelines and one probe. On a slow machine, a
 // probe can outlive its deadline and overlap with the next one, but not with a third.
-func checkInUse(t *testing.T, commands []string) {
+// If a cluster redirects commands, the four pipelines for their former master can arrive too.
+func checkInUse(t *testing.T, commands []string, redirects bool) {
 	t.Helper()
 	probes := 0
 	for _, command := range commands {
@@ -247,6 +252,9 @@ func checkInUse(t *testing.T, commands []string) {
 	limit := 5
 	if probes >= 2 {
 		limit++
+	}
+	if redirects {
+		limit += 4
 	}
 	if len(commands) > limit {
 		t.Errorf("%d connections were in use, for %q; want at most %d", len(commands), commands, limit)
