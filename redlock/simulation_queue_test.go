@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -125,12 +126,24 @@ func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
 		lock, err := proc.Lock(waiting, "a", opts...)
 		cancel()
 		p.locked(func() { p.waiting[proc]-- })
+		if err != nil && p.losesMessages && p.isFirst(proc) { // that is a handoff too
+			p.locked(p.restartLocked)
+		}
 		if err == nil {
 			p.acquired(lock)
 			faketime.Sleep(rng.upTo(200 * time.Millisecond))
 			_ = lock.Unlock(context.Background())
 		}
 	}
+}
+
+// isFirst reports whether a caller of proc is first in the queue of any node.
+func (p *progress) isFirst(proc *process) bool {
+	return slices.ContainsFunc(p.nodes, func(n *fakeredis.Node) bool {
+		return slices.ContainsFunc(queueKeys(n), func(queue string) bool {
+			return strings.HasSuffix(n.Do("ZRANGE", queue, "0", "0"), "@"+proc.owner+"\r\n")
+		})
+	})
 }
 
 func (p *progress) acquired(lock *redlock.Lock) {
@@ -181,9 +194,7 @@ func (p *progress) harmNodes(ctx context.Context, rng simRand) {
 		simPick(rng, p.nodes...).SetMute(p.losesMessages && rng.chance(0.6))
 		if p.losesQueues && rng.chance(0.3) {
 			each(p.nodes[len(p.nodes)/2:], deleteQueues)
-			if p.permits > 1 {
-				p.locked(p.restartLocked) // the limit counts from the last failure
-			}
+			p.locked(p.restartLocked) // the limit counts from the last failure
 		}
 	}
 }
