@@ -92,7 +92,8 @@ newest: servers ## Run the tests of the transports with the newest go-redis
 
 SIMULATE ?= 2m
 
-simulate: ## Run the simulations in fake time, with random seeds for SIMULATE=2m
+simulate: ## Run all cells of the table, and then the simulations for SIMULATE=2m, with random seeds
+	$(GO) test -count=1 -timeout 0 ./internal/testing/table -table.all -table.seed 0
 	$(GO) test -count=1 -run '^(TestTryLock_OneWinner|TestRenew_LossBeforeNextHolder|TestWait_SimultaneousManagers)$$' ./redlock -rounds 500
 	$(GO) test -count=1 -timeout 0 -run '^TestSimulation(_Progress|_Revival|_Overlap|_SlowNode)?$$' ./redlock -sim.seed 0 -sim.duration $(SIMULATE)
 

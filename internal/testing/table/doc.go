@@ -1,0 +1,17 @@
+// Package table tests every kind of lock, on every deployment, through every routine event.
+//
+// Regressions appear where a feature meets a deployment and an event that nobody has tried together.
+// A cell of the table is one such combination. It runs in fake time, through the public API and with
+// default settings, and all cells are checked by the same rules.
+//
+//	workloads_test.go    what the callers do
+//	deployments_test.go  the servers, how the managers reach them, and the ACL
+//	events_test.go       what happens to the servers
+//	rules_test.go        what must hold, during the event and after it
+//	exceptions_test.go   the limits that the manual states
+//
+// Each of these files begins with a list, and a new case is one more entry in it.
+//
+// By default, TestTable runs a fixed selection of the cells that has every pair of entries, or with the
+// race detector an eighth of that. With -table.all, it runs all.
+package table

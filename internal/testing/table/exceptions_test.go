@@ -1,0 +1,112 @@
+package table
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// An exception is a limit of the library. It excuses some violations of some rules.
+type exception struct {
+	manual  string // the words in which the manual states the limit
+	rules   []string
+	applies func(*run, violation) bool
+}
+
+var exceptions = []exception{
+	{
+		"Waiters fall back to polling, and are not served in order", []string{progress},
+		func(r *run, v violation) bool { return r.acl.name == "no-channels" && v.caller != nil },
+	},
+	{
+		"While its slot migrates, it is retried for about three seconds, and then fails", []string{trueErrors},
+		func(r *run, v violation) bool {
+			return r.event.needs == slots && v.caller.shared && len(v.call.holds) == 0 && v.call.overlaps(r.eventTime)
+		},
+	},
+	{
+		"Until then, others find the resource taken", []string{trueErrors},
+		func(r *run, v violation) bool {
+			return errors.Is(v.call.err, redlock.ErrTaken) && r.followsFailure(v.call)
+		},
+	},
+	{
+		"if contenders divide the other nodes", []string{trueErrors, shortOutages},
+		func(r *run, v violation) bool { return r.isDivided(v.call) && r.hasContender(v.caller) },
+	},
+	{
+		"is not repaired while that node is reconnecting", []string{trueErrors},
+		func(r *run, v violation) bool {
+			// A server that holds back writes accepts one new connection after another.
+			hangs := strings.HasPrefix(r.event.name, "hang") && v.call.to < r.eventTime.to
+			return r.isDivided(v.call) && len(v.call.holds) > 0 && !hangs
+		},
+	},
+	{
+		"can keep a restarted node from being repaired", []string{exclusion, survival},
+		func(r *run, v violation) bool {
+			return r.isQuorum() && r.workload.name == "extend" && r.event.name == "rolling-restart" && r.hasContender(v.caller)
+		},
+	},
+	{
+		"up to 5,000 commands a second", []string{cost},
+		func(r *run, v violation) bool {
+			return r.deployment.has(slots) && r.workload.name == "semaphore-200" && v.excess > 0 && v.excess <= 5000
+		},
+	},
+	{
+		"a pooled connection to a writable replica can go unnoticed",
+		[]string{exclusion, trueErrors, survival, progress, cost},
+		func(r *run, _ violation) bool {
+			return r.event.name == "writable-demotion" && r.access.name == "client" && r.deployment.name != "sentinel" &&
+				r.usesOldMaster
+		},
+	},
+}
+
+// Every exception is a limit that the manual states.
+func TestTable_Exceptions(t *testing.T) {
+	var manual string
+	for _, page := range pages.Read(t, root) {
+		manual += strings.Join(strings.Fields(page.Prose()), " ")
+	}
+	for _, e := range exceptions {
+		if !strings.Contains(manual, e.manual) {
+			t.Errorf("the manual does not say %q", e.manual)
+		}
+	}
+}
+
+func (r *run) isException(rule string, v violation) bool {
+	return slices.ContainsFunc(exceptions, func(e exception) bool {
+		return slices.Contains(e.rules, rule) && e.applies(r, v)
+	})
+}
+
+// followsFailure reports whether an outage has failed an earlier call for the same resource, and has ended
+// so recently that the managers may not have recovered from it yet.
+func (r *run) followsFailure(c call) bool {
+	hasEnded := func(outage span) bool { return outage.to <= c.to }
+	if !slices.ContainsFunc(r.outagesDuring(c), hasEnded) {
+		return false
+	}
+	return slices.ContainsFunc(r.failedCalls(), func(earlier call) bool {
+		return isUnanswered(earlier.err) && earlier.caller.resource == c.caller.resource && earlier.from <= c.from
+	})
+}
+
+// isDivided reports whether some nodes of a quorum have voted on a call, and the one that the event has hit
+// would have decided it.
+func (r *run) isDivided(c call) bool {
+	votes, voted := errors.AsType[*redlock.QuorumError](c.err)
+	missing := r.isQuorum() && c.overlaps(span{r.eventTime.from, r.measured.from})
+	return missing && voted && votes.Yes+votes.No > 0 && errors.Is(c.err, redlock.ErrNoQuorum)
+}
+
+func (r *run) hasContender(c *caller) bool {
+	return slices.ContainsFunc(r.callers, func(other *caller) bool { return other != c && other.resource == c.resource })
+}

@@ -1,0 +1,259 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// A rule is what must hold in every cell.
+type rule struct {
+	name  string
+	check func(*run) []violation
+}
+
+var rules = []rule{
+	{exclusion, checkExclusion},
+	{trueErrors, checkErrors},
+	{shortOutages, checkShortOutages},
+	{survival, checkSurvival},
+	{progress, checkProgress},
+	{cost, checkCost},
+}
+
+const (
+	exclusion    = "exclusion"
+	trueErrors   = "errors are true"
+	shortOutages = "a short outage fails no call"
+	survival     = "a renewed lock survives"
+	progress     = "work goes on"
+	cost         = "it is cheap"
+)
+
+// A violation is one way in which a run has broken a rule.
+type violation struct {
+	text   string
+	caller *caller // to which it has happened, or nil
+	call   call    // that has failed, or the zero value
+	excess float64 // requests per second beyond the limit
+}
+
+func violated(c *caller, format string, args ...any) violation {
+	text := fmt.Sprintf(format, args...)
+	if c != nil {
+		text = c.name + ": " + text
+	}
+	return violation{text: text, caller: c}
+}
+
+func (c call) violated(why string) violation {
+	v := violated(c.caller, "a call %v %s: %v", c.span, why, c.err)
+	v.call = c
+	return v
+}
+
+const (
+	connectTimeout = 2 * time.Second // the default
+	recoveryTime   = 2 * time.Second // in which the manual says that a manager uses a server that has returned
+	maxRequests    = 25              // for each call and node
+)
+
+// checkExclusion allows two holders only if the event has lost the lock of one, which then is not extended
+// again. The same applies to two runs of a job for one key.
+func checkExclusion(r *run) (found []violation) {
+	for _, o := range r.overlaps {
+		about := fmt.Sprintf("acquired %q at %v, which %s held %v",
+			o.second.lock.Resource(), o.second.from, o.first.caller.name, o.first.span)
+		isTold := func(h *hold) bool { return r.mayHaveLost(h) && !r.extendedAfter(h, o.second.from) }
+		switch {
+		case !r.mayHaveLost(o.first) && !r.mayHaveLost(o.second):
+			found = append(found, violated(o.second.caller, "%s", about))
+		case !isTold(o.first) && !isTold(o.second):
+			found = append(found, violated(o.second.caller, "%s and went on extending", about))
+		}
+	}
+	runs := make(map[string]*hold)
+	for _, h := range r.allHolds() {
+		id := h.lock.Resource() + " " + h.jobRun
+		if other := runs[id]; other != nil && h.jobRun != "" && !r.mayHaveLost(other) && !r.mayHaveLost(h) {
+			found = append(found, violated(h.caller, "ran the job %s %v, and %s %v", id, h.span, other.caller.name, other.span))
+		}
+		runs[id] = h
+	}
+	return found
+}
+
+// mayHaveLost reports whether the event may have lost a lock on a majority. In a quorum, that is possible
+// only before the lock has reached all nodes.
+func (r *run) mayHaveLost(h *hold) bool {
+	return slices.ContainsFunc(r.losses, func(l loss) bool {
+		written := span{h.requestedAt, h.from}
+		switch {
+		case r.isQuorum():
+			written.to = h.repairedAt
+		case l.total:
+			written.to = forever
+		}
+		return l.overlaps(written)
+	})
+}
+
+// extendedAfter reports whether an extension has succeeded that began after the given time and all losses.
+func (r *run) extendedAfter(h *hold, at time.Duration) bool {
+	for _, l := range r.losses {
+		if !l.total {
+			at = max(at, l.to)
+		}
+	}
+	return h.lock.Until().Sub(r.start) > at+h.lock.TTL()*99/100
+}
+
+// checkErrors requires that ErrTaken has a rival, and that ErrNoQuorum and a timeout have an outage.
+func checkErrors(r *run) (found []violation) {
+	for _, c := range r.failedCalls() {
+		switch {
+		case errors.Is(c.err, redlock.ErrNotHeld): // see checkSurvival
+		case errors.Is(c.err, redlock.ErrTaken):
+			if !r.hadRivals(c) {
+				found = append(found, c.violated("had no rival"))
+			} else if !c.caller.waits && r.wasSilent(c) {
+				found = append(found, c.violated("had no reply"))
+			}
+		case !isUnanswered(c.err):
+			found = append(found, c.violated("has an unexpected error"))
+		case len(r.outagesDuring(c)) == 0:
+			found = append(found, c.violated("had a majority"))
+		}
+	}
+	return found
+}
+
+func isUnanswered(err error) bool {
+	return errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// hadRivals reports whether enough other callers held or waited for the resource during a call.
+func (r *run) hadRivals(c call) bool {
+	during := span{c.from - far, c.to} // an earlier release may still be on its way
+	rivals := 0
+	for _, other := range r.callers {
+		bothRead := other.shared && c.caller.shared
+		conflicts := other != c.caller && other.resource == c.caller.resource && !bothRead
+		if conflicts && slices.ContainsFunc(other.claims, during.overlaps) {
+			rivals++
+		}
+	}
+	restored := c.to >= r.eventTime.from && c.from <= r.restoredKeysEnd()
+	return rivals >= max(c.caller.permits, 1) || restored
+}
+
+// wasSilent reports whether the only server was out for the whole of a call.
+func (r *run) wasSilent(c call) bool {
+	covers := func(outage span) bool { return outage.from+near < c.from && c.to < outage.to }
+	return !r.isQuorum() && !r.deployment.has(slots) && slices.ContainsFunc(r.outages, covers)
+}
+
+// outagesDuring returns the outages of a majority that a call has met, or from which it may not have recovered.
+func (r *run) outagesDuring(c call) []span {
+	if r.isQuorum() && !r.allDisconnected {
+		return nil
+	}
+	recovery := r.workingAt - r.eventTime.to + recoveryTime
+	return slices.DeleteFunc(slices.Clone(r.outages), func(outage span) bool {
+		return !c.overlaps(span{outage.from, outage.to + recovery})
+	})
+}
+
+// checkShortOutages requires that a call outlasts a short outage, unless its own deadline is shorter.
+func checkShortOutages(r *run) (found []violation) {
+	isLong := func(outage span) bool { return outage.to-outage.from >= connectTimeout }
+	for _, c := range r.failedCalls() {
+		outages := r.outagesDuring(c)
+		gaveUp := errors.Is(c.err, redlock.ErrNoQuorum) && !errors.Is(c.err, context.DeadlineExceeded)
+		if gaveUp && len(outages) > 0 && !slices.ContainsFunc(outages, isLong) {
+			found = append(found, c.violated("failed"))
+		}
+	}
+	return found
+}
+
+// checkSurvival requires that a lock lasts until its release, unless the event has lost it.
+func checkSurvival(r *run) (found []violation) {
+	for _, h := range r.allHolds() {
+		if h.err != nil && !r.mayHaveLost(h) {
+			found = append(found, violated(h.caller, "the lock on %q lasted %v: %v", h.lock.Resource(), h.span, h.err))
+		}
+	}
+	for _, c := range r.failedCalls() {
+		explained := slices.ContainsFunc(c.holds, func(h *hold) bool { return h.err != nil || r.mayHaveLost(h) })
+		if waiting := (&hold{span: span{c.to, c.to}, requestedAt: c.from, repairedAt: c.to}); len(c.holds) == 0 {
+			explained = r.mayHaveLost(waiting) // LockAll holds some locks while it waits for others
+		}
+		if errors.Is(c.err, redlock.ErrNotHeld) && !explained {
+			found = append(found, c.violated("found its lock ended"))
+		}
+	}
+	return found
+}
+
+// checkProgress requires that the workload has recovered, and that every waiter has a turn.
+func checkProgress(r *run) (found []violation) {
+	if got, healthy := r.acquisitions(), r.healthy.acquisitions(); 2*got < healthy || healthy == 0 {
+		found = append(found, violated(nil, "%d acquisitions %v, and %d on a healthy server", got, r.measured, healthy))
+	}
+	for _, c := range r.callers {
+		if c.waits && !slices.ContainsFunc(c.holds, func(h *hold) bool { return h.overlaps(r.measured) }) {
+			found = append(found, violated(c, "had no turn %v", r.measured))
+		}
+	}
+	return found
+}
+
+func (r *run) acquisitions() int {
+	return len(slices.DeleteFunc(r.allHolds(), func(h *hold) bool { return !r.measured.overlaps(span{h.from, h.from}) }))
+}
+
+// checkCost limits the requests and dials, during the whole run and after the recovery, and requires that
+// Close leaves nothing.
+func checkCost(r *run) (found []violation) {
+	for period, requests := range map[span]int{{0, r.measured.to}: r.requests, r.measured: r.measuredRequests} {
+		calls := len(slices.DeleteFunc(r.allCalls(), func(c call) bool { return !period.overlaps(span{c.to, c.to}) }))
+		if excess := requests - maxRequests*calls; excess > 0 {
+			v := violated(nil, "%d requests for each node and %d calls %v", requests, calls, period)
+			v.excess = float64(excess) / (period.to - period.from).Seconds()
+			found = append(found, v)
+		}
+	}
+	if r.eventDials.succeeded > 30 || r.eventDials.failed > 75 { // go-redis retries each dial every 100ms
+		found = append(found, violated(nil, "dials per second: %+v", r.eventDials))
+	}
+	if r.measuredDials.succeeded > 10 {
+		found = append(found, violated(nil, "dials per second after the recovery: %+v", r.measuredDials))
+	}
+	for _, leftover := range r.leftovers {
+		found = append(found, violated(nil, "after Close: %s", leftover))
+	}
+	return found
+}
+
+func (r *run) allHolds() (all []*hold) {
+	for _, c := range r.callers {
+		all = append(all, c.holds...)
+	}
+	return all
+}
+
+func (r *run) allCalls() (all []call) {
+	for _, c := range r.callers {
+		all = append(all, c.calls...)
+	}
+	return all
+}
+
+func (r *run) failedCalls() []call {
+	return slices.DeleteFunc(r.allCalls(), func(c call) bool { return c.err == nil })
+}

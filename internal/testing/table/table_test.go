@@ -1,0 +1,169 @@
+package table
+
+import (
+	"flag"
+	"hash/fnv"
+	"math/rand/v2"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9/logging"
+)
+
+var (
+	allCells = flag.Bool("table.all", false, "run all cells, not only the selection")
+	seed     = flag.Uint64("table.seed", 7, "varies the timing of the callers and the event; 0 picks a seed at random")
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *seed == 0 {
+		*seed = 1 + rand.Uint64N(1e9)
+	}
+	logging.Disable()       // go-redis reports every failed dial
+	debug.SetGCPercent(800) // a cell produces much garbage and keeps little
+	m.Run()
+}
+
+// pinned are always in the selection. Each shows a fault that needs more than a pair of entries.
+var pinned = []string{
+	"do/one-manager/server/client/documented-acl/short-restart",
+	"trylock/one-manager/cluster/address/documented-acl/short-restart",
+	"trylock/one-manager/failover-address/client/documented-acl/writable-demotion",
+	"extend/three-managers/quorum/address/documented-acl/hang",
+	"extend/three-managers/quorum-far-first/address/documented-acl/demotion",
+	"renewal/three-managers/quorum/address/documented-acl/rolling-restart",
+	"readers/three-managers/cluster/address/documented-acl/dropped-connections",
+	"semaphore-4/one-manager/server/address/documented-acl/hang",
+	"semaphore-200/one-manager/cluster/address/documented-acl/none",
+}
+
+// Every cell keeps the rules, apart from the exceptions.
+func TestTable(t *testing.T) {
+	cells := everyCell()
+	if !*allCells {
+		cells = selection(t, cells)
+	}
+	for i, c := range cells {
+		if raceEnabled() && !*allCells && i%8 != 0 { // a cell then takes ten times as long
+			continue
+		}
+		t.Run(c.String(), func(t *testing.T) {
+			t.Parallel()
+			c.check(t)
+		})
+	}
+}
+
+func raceEnabled() bool {
+	build, _ := debug.ReadBuildInfo()
+	return slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+// A cell is one entry of each list.
+type cell struct {
+	workload   *workload
+	fleet      *fleet
+	deployment *deployment
+	access     *access
+	acl        *acl
+	event      *event
+}
+
+func (c cell) names() []string {
+	return []string{c.workload.name, c.fleet.name, c.deployment.name, c.access.name, c.acl.name, c.event.name}
+}
+
+func (c cell) String() string { return strings.Join(c.names(), "/") }
+
+// random returns the source of a cell's timing, which does not depend on the other cells.
+func (c cell) random() *rand.Rand {
+	name := fnv.New64a()
+	name.Write([]byte(c.String()))
+	return rand.New(rand.NewPCG(*seed, name.Sum64()))
+}
+
+// check runs the cell, and reports the first violation of each rule.
+func (c cell) check(t *testing.T) {
+	r := c.run(t)
+	for _, rule := range rules {
+		violations := slices.DeleteFunc(rule.check(r), func(v violation) bool { return r.isException(rule.name, v) })
+		if len(violations) > 0 {
+			t.Errorf("rule %q: %s (1 of %d)", rule.name, violations[0].text, len(violations))
+		}
+	}
+	if t.Failed() {
+		t.Logf("the event lasted from %v to %v", r.eventTime.from, r.eventTime.to)
+		// The seed does not fix the library's jitter or the order of goroutines.
+		t.Logf("replay: go test ./internal/testing/table -count 20 -failfast -table.all -table.seed %d -run '^%s$'",
+			*seed, strings.ReplaceAll(t.Name(), "/", "$/^"))
+	}
+}
+
+// everyCell returns all combinations in which the event can happen to the deployment.
+func everyCell() []cell {
+	cells := []cell{{}}
+	cells = cross(cells, workloads, func(c *cell, w *workload) { c.workload = w })
+	cells = cross(cells, fleets, func(c *cell, f *fleet) { c.fleet = f })
+	cells = cross(cells, deployments, func(c *cell, d *deployment) { c.deployment = d })
+	cells = cross(cells, accesses, func(c *cell, a *access) { c.access = a })
+	cells = cross(cells, acls, func(c *cell, a *acl) { c.acl = a })
+	cells = cross(cells, events, func(c *cell, e *event) { c.event = e })
+	return slices.DeleteFunc(cells, func(c cell) bool { return !c.deployment.has(c.event.needs) })
+}
+
+func cross[Entry any](cells []cell, entries []*Entry, set func(*cell, *Entry)) (product []cell) {
+	for _, c := range cells {
+		for _, entry := range entries {
+			set(&c, entry)
+			product = append(product, c)
+		}
+	}
+	return product
+}
+
+// A pair is two entries of different lists.
+type pair struct {
+	lists [2]int
+	names [2]string
+}
+
+func (c cell) pairs() (pairs []pair) {
+	names := c.names()
+	for i := range names {
+		for j := range i {
+			pairs = append(pairs, pair{[2]int{i, j}, [2]string{names[i], names[j]}})
+		}
+	}
+	return pairs
+}
+
+// selection returns the pinned cells, and others until every pair occurs. It prefers those that add the most.
+func selection(t *testing.T, cells []cell) (selected []cell) {
+	covered := make(map[pair]bool)
+	add := func(c cell) {
+		selected = append(selected, c)
+		for _, p := range c.pairs() {
+			covered[p] = true
+		}
+	}
+	for _, name := range pinned {
+		i := slices.IndexFunc(cells, func(c cell) bool { return c.String() == name })
+		if i < 0 {
+			t.Fatalf("the table has no cell %s", name)
+		}
+		add(cells[i])
+	}
+	rand.New(rand.NewPCG(0, 0)).Shuffle(len(cells), func(i, j int) { cells[i], cells[j] = cells[j], cells[i] })
+	for wanted := len(cells[0].pairs()); wanted > 0; wanted-- {
+		for _, c := range cells {
+			if added := slices.DeleteFunc(c.pairs(), func(p pair) bool { return covered[p] }); len(added) >= wanted {
+				add(c)
+			}
+		}
+	}
+	t.Logf("%d of %d cells", len(selected), len(cells))
+	return selected
+}
