@@ -99,23 +99,30 @@ const (
 )
 
 // confirm runs a confirmation for a caller. If too few of the nodes that reply have the key, it
-// repeats the round after they have been repaired, or while the deciding node is coming back.
+// repeats the round after they have been repaired.
 func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 	timeout := m.timeoutsFor(c.lock, cmp.Or(c.ttl, c.lock.lease.ttl))
 	if err := c.lock.Err(); err != nil { // it has just ended, which leaves no time for a round
 		return err
 	}
-	if end, bounded := ctx.Deadline(); bounded { // as of the validity, half is kept for the repair
-		timeout.deciding = min(timeout.deciding, time.Until(end)/2)
+	// Half of the context's time is kept for the repair. The first round can still win during that half.
+	end, bounded := ctx.Deadline()
+	cutShort := bounded && time.Until(end)/2 < timeout.deciding
+	if cutShort {
+		timeout.deciding = time.Until(end) / 2
 	}
 	deadline := c.start.Add(max(2*timeout.straggler, min(maxRepairTime, c.lock.Remaining()/2)))
+	var first *round
 	for backoff := minRoundTrip; ; backoff = min(2*backoff, maxRepairBackoff) {
 		r := m.quorum.run(ctx, m.quorum.holderCalls, c.nodeOp(), timeout, tally.decided)
+		first = cmp.Or(first, r)
+		if !r.count().rejected() && first.countLateVotes().won() {
+			r = first
+		}
 		err := m.conclude(ctx, c, r)
+		mayStillWin := allowsRepair(c.lock, r.count()) || cutShort && r.count().divided() && r.hasTimedOut()
 		outOfTime := backoff > minRoundTrip && time.Now().After(deadline) // the first repair always gets its round
-		t := r.count()
-		mayWinNext := allowsRepair(c.lock, t) || t.divided() && t.premature
-		if err == nil || !mayWinNext || !c.lock.Valid() || outOfTime {
+		if err == nil || !mayStillWin || !c.lock.Valid() || outOfTime {
 			return err
 		}
 		if r.hasTimedOut() { // the silent nodes have had their time

@@ -262,3 +262,24 @@ func TestRepair_ReturnDuringRenewal(t *testing.T) {
 		r.requireKeys("a", 3)
 	})
 }
+
+// A slow node still decides an extension in the second half of the context's time, if no repair is possible.
+func TestRepair_SlowDecidingNode(t *testing.T) {
+	t.Parallel()
+	for name, loseKey := range map[string]func(*fakeredis.Node){
+		"lost":  (*fakeredis.Node).FlushAll,
+		"taken": func(n *fakeredis.Node) { n.Set("a", "theirs", time.Minute) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				lock := r.mustLock(r.Manager, "a")
+				loseKey(r.nodes[2])
+				r.nodes[0].SetDelay(300*time.Millisecond, 300*time.Millisecond)
+				for range 8 {
+					require.NoError(t, lock.Extend(withTimeout(t, time.Second), 0))
+					faketime.Advance(2 * time.Second)
+				}
+			})
+		})
+	}
+}

@@ -161,6 +161,20 @@ func (r *round) count() tally {
 	return r.tally
 }
 
+// countLateVotes counts the nodes that have voted yes since they timed out, and returns the tally.
+func (r *round) countLateVotes() tally {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.slots {
+		if s := &r.slots[i]; s.result != s.counted && s.result != nil && s.result.Vote == node.Yes {
+			s.counted = s.result
+			r.tally.failed--
+			r.tally.yes++
+		}
+	}
+	return r.tally
+}
+
 // votes returns the results that have been counted so far.
 func (r *round) votes() votes {
 	r.mu.Lock()
