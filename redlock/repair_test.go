@@ -283,3 +283,16 @@ func TestRepair_SlowDecidingNode(t *testing.T) {
 		})
 	}
 }
+
+// A node that refuses connections does not delay the repair.
+func TestRepair_RefusedDial(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[0].Kill()
+		faketime.Advance(time.Second)
+		_ = lock.Extend(withTimeout(t, 200*time.Millisecond), 0) // a client finds its connection closed
+		faketime.Advance(3 * time.Second)
+		require.NoError(t, lock.Extend(withTimeout(t, 200*time.Millisecond), 0))
+	})
+}

@@ -16,7 +16,7 @@ const minRedialDelay = 100 * time.Millisecond
 type Outage struct {
 	err      error         // why the last probe failed; nil if none has
 	since    time.Time     // when the first of these probes began; zero if the server has never worked
-	probedAt time.Time     // when that probe began
+	probedAt time.Time     // when the last of them began
 	worked   bool          // at any time
 	redial   chan struct{} // capacity 1; brings the next probe forward
 }
@@ -30,7 +30,7 @@ func (o *Outage) ErrLocked() error { return o.err }
 // AdmitLocked returns nil if a command may join a queue of the given length, and otherwise why it fails.
 func (o *Outage) AdmitLocked(r *Request, queued int) error {
 	switch {
-	case o.err == nil && queued >= MaxCommands && !r.Redials():
+	case queued >= MaxCommands && !r.Redials():
 		return ErrQueueFull
 	case o.err == nil:
 		return nil

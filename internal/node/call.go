@@ -49,7 +49,10 @@ func (c *command) Request(buf []string) link.Request {
 	// The handshake loads the scripts on a few masters only, and a release with a deadline may get no second try.
 	r.SendSource = c.sendSource || c.node.layout.cluster && r.TooLate != nil
 	r.DialAfter = c.Op.DialAfter
-	if c.kind == opPing && r.Redials() { // the call that has sent this Reconnect outlasts a short restart
+	// A call outlasts a short restart by waiting for a Reconnect. With a NodeTimeout it sends none, but on its only
+	// client it can wait as that client's own commands do.
+	onlyClient := c.node.cfg.Alone && c.node.cfg.Settings.Client != nil
+	if c.kind == opPing && r.Redials() || onlyClient {
 		r.Patience = c.node.cfg.Settings.ConnectTimeout
 	}
 	r.Obsolete = c.kind.creates() && c.node.tracker.claim(c.Op.entry).givenUp()

@@ -60,11 +60,8 @@ func (t *Transport) restore() error {
 	if err == nil {
 		err = conns.restore(t.ctx, t.probes, t.NoteReply)
 	}
-	switch {
-	case errors.Is(err, errDemoted), errors.Is(err, errNoMaster): // the handshake tells more
-		return nil
-	case link.IsDialError(err): // the client retries the handshake as it does its own commands, through a short restart
-		return nil
+	if errors.Is(err, errDemoted) || errors.Is(err, errNoMaster) {
+		return nil // the handshake tells more
 	}
 	return err
 }
