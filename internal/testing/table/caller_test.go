@@ -82,13 +82,13 @@ func (c *caller) record(err error) {
 	c.callStart = c.run.now()
 }
 
-// keep uses locks for the time of the caller's role, or until ctx is done or the first of them ends.
+// keep uses locks for the time of the caller's role, or until ctx is done.
 func (c *caller) keep(ctx context.Context, locks ...*redlock.Lock) {
 	c.holding = nil
 	for _, lock := range locks {
 		defer c.end(c.begin(lock))
 	}
-	sleep(locks[0].Context(ctx), c.vary(c.hold))
+	sleep(ctx, c.vary(c.hold))
 }
 
 // begin records that the caller has acquired a lock, and which other locks that conflicts with.

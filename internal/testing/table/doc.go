@@ -1,10 +1,11 @@
-// Package table tests every kind of lock, on every deployment, through every routine event.
+// Package table tests locks, readers and the recipes on every deployment, through every routine event.
 //
 // Regressions appear where a feature meets a deployment and an event that nobody has tried together.
 // A cell of the table is one such combination. It runs in fake time, through the public API and with
-// default settings, and all cells are checked by the same rules.
+// default settings, and all cells are checked by the same rules. Fencing tokens, caller-chosen tokens and the
+// restart guard need rules of their own, which the simulations of package redlock have.
 //
-//	workloads_test.go    what the callers do
+//	workloads_test.go    what the callers do, and in how many processes
 //	deployments_test.go  the servers, how the managers reach them, and the ACL
 //	events_test.go       what happens to the servers
 //	rules_test.go        what must hold, during the event and after it

@@ -9,8 +9,10 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// An event is a routine change of the servers or the network. It records the outages and the losses
-// that it causes, and returns when the servers work again.
+// An event is a routine change of the servers or the network. It returns when the servers work again.
+//
+// It must tell the rules what to excuse: with outageFor that a server cannot vote, even for no time at all, and
+// with loseWritesFor or loseAll that one loses data.
 type event struct {
 	name   string
 	needs  feature

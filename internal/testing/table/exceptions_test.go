@@ -19,13 +19,14 @@ type exception struct {
 
 var exceptions = []exception{
 	{
-		"Waiters fall back to polling, and are not served in order", []string{progress},
+		"Without notifications, a process that acquires in a loop can starve the others", []string{progress},
 		func(r *run, v violation) bool { return r.acl.name == "no-channels" && v.caller != nil },
 	},
 	{
 		"While its slot migrates, it is retried for about three seconds, and then fails", []string{trueErrors},
 		func(r *run, v violation) bool {
-			return r.event.needs == slots && v.caller.shared && len(v.call.holds) == 0 && v.call.overlaps(r.eventTime)
+			newReader := v.caller.shared && len(v.call.holds) == 0
+			return r.event.needs == slots && newReader && isUnanswered(v.call.err) && v.call.overlaps(r.eventTime)
 		},
 	},
 	{
@@ -35,11 +36,18 @@ var exceptions = []exception{
 		},
 	},
 	{
+		"If it is the only node, the resource stays taken for that time", []string{trueErrors},
+		func(r *run, v violation) bool {
+			restored := r.restoredKeysEnd() > 0 && v.call.overlaps(span{r.eventTime.from, r.restoredKeysEnd()})
+			return errors.Is(v.call.err, redlock.ErrTaken) && restored
+		},
+	},
+	{
 		"if contenders divide the other nodes", []string{trueErrors, shortOutages},
 		func(r *run, v violation) bool { return r.isDivided(v.call) && r.hasContender(v.caller) },
 	},
 	{
-		"is not repaired while that node is reconnecting", []string{trueErrors},
+		"While the deciding node reconnects, the lock is not repaired", []string{trueErrors},
 		func(r *run, v violation) bool {
 			// A server that holds back writes accepts one new connection after another.
 			hangs := strings.HasPrefix(r.event.name, "hang") && v.call.to < r.eventTime.to
@@ -55,7 +63,11 @@ var exceptions = []exception{
 	{
 		"up to 5,000 commands a second", []string{cost},
 		func(r *run, v violation) bool {
-			return r.deployment.has(slots) && r.workload.name == "semaphore-200" && v.excess > 0 && v.excess <= 5000
+			limit := 5000.0
+			if r.acl.name == "no-channels" { // without the queue, each manager has a first waiter
+				limit *= float64(r.fleet.managers)
+			}
+			return r.deployment.has(slots) && r.workload.name == "semaphore-200" && v.excess > 0 && v.excess <= limit
 		},
 	},
 	{
@@ -63,7 +75,7 @@ var exceptions = []exception{
 		[]string{exclusion, trueErrors, survival, progress, cost},
 		func(r *run, _ violation) bool {
 			return r.event.name == "writable-demotion" && r.access.name == "client" && r.deployment.name != "sentinel" &&
-				r.usesOldMaster
+				r.usesBothMasters
 		},
 	},
 }

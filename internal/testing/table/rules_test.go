@@ -62,8 +62,7 @@ const (
 	maxRequests    = 25              // for each call and node
 )
 
-// checkExclusion allows two holders only if the event has lost the lock of one, which then is not extended
-// again. The same applies to two runs of a job for one key.
+// checkExclusion allows two holders only if the event has lost the lock of one, which then is not extended again.
 func checkExclusion(r *run) (found []violation) {
 	for _, o := range r.overlaps {
 		about := fmt.Sprintf("acquired %q at %v, which %s held %v",
@@ -76,6 +75,27 @@ func checkExclusion(r *run) (found []violation) {
 			found = append(found, violated(o.second.caller, "%s and went on extending", about))
 		}
 	}
+	return slices.Concat(found, checkPermits(r), checkJobRuns(r))
+}
+
+// checkPermits requires that a semaphore uses no more locks than it has permits. Each of those has one holder.
+func checkPermits(r *run) (found []violation) {
+	used := make(map[string]map[string]bool) // the permits of each semaphore
+	for _, h := range r.allHolds() {
+		c := h.caller
+		if used[c.resource] == nil {
+			used[c.resource] = make(map[string]bool)
+		}
+		used[c.resource][h.lock.Resource()] = true
+		if n := len(used[c.resource]); c.permits > 0 && n > c.permits {
+			found = append(found, violated(c, "%q has used %d permits of %d", c.resource, n, c.permits))
+		}
+	}
+	return found
+}
+
+// checkJobRuns allows two runs of a job for one key only if the event may have lost the mark of one.
+func checkJobRuns(r *run) (found []violation) {
 	runs := make(map[string]*hold)
 	for _, h := range r.allHolds() {
 		id := h.lock.Resource() + " " + h.jobRun
@@ -126,7 +146,7 @@ func checkErrors(r *run) (found []violation) {
 		case !isUnanswered(c.err):
 			found = append(found, c.violated("has an unexpected error"))
 		case len(r.outagesDuring(c)) == 0:
-			found = append(found, c.violated("had a majority"))
+			found = append(found, c.violated("failed although a majority was up"))
 		}
 	}
 	return found
@@ -147,8 +167,7 @@ func (r *run) hadRivals(c call) bool {
 			rivals++
 		}
 	}
-	restored := c.to >= r.eventTime.from && c.from <= r.restoredKeysEnd()
-	return rivals >= max(c.caller.permits, 1) || restored
+	return rivals >= max(c.caller.permits, 1)
 }
 
 // wasSilent reports whether the only server was out for the whole of a call.
@@ -168,7 +187,7 @@ func (r *run) outagesDuring(c call) []span {
 	})
 }
 
-// checkShortOutages requires that a call outlasts a short outage, unless its own deadline is shorter.
+// checkShortOutages requires that a call outlasts a short outage, unless it has a deadline. Those are all shorter.
 func checkShortOutages(r *run) (found []violation) {
 	isLong := func(outage span) bool { return outage.to-outage.from >= connectTimeout }
 	for _, c := range r.failedCalls() {
@@ -222,6 +241,11 @@ func (r *run) acquisitions() int {
 func checkCost(r *run) (found []violation) {
 	for period, requests := range map[span]int{{0, r.measured.to}: r.requests, r.measured: r.measuredRequests} {
 		calls := len(slices.DeleteFunc(r.allCalls(), func(c call) bool { return !period.overlaps(span{c.to, c.to}) }))
+		for _, h := range r.allHolds() {
+			if period.overlaps(span{h.from, h.from}) && h.to >= r.measured.to { // its call lasts beyond the run
+				calls++
+			}
+		}
 		if excess := requests - maxRequests*calls; excess > 0 {
 			v := violated(nil, "%d requests for each node and %d calls %v", requests, calls, period)
 			v.excess = float64(excess) / (period.to - period.from).Seconds()

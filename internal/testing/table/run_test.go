@@ -72,7 +72,7 @@ type run struct {
 	requests         int      // until the end of that
 	eventDials       dialRate // before it
 	measuredDials    dialRate
-	usesOldMaster    bool     // the server that the event has replaced has gone on voting after it
+	usesBothMasters  bool     // after the event, the server that it has replaced has voted beside its successor
 	leftovers        []string // after Close
 
 	mu       sync.Mutex         // guards the fields below
@@ -131,7 +131,8 @@ func (c cell) execute(t *testing.T) *run {
 		scripts := countScripts(master)
 		r.awaitClients()
 		r.measure()
-		r.usesOldMaster = master != r.masters()[0] && countScripts(master) > scripts
+		current := r.masters()[0]
+		r.usesBothMasters = master != current && countScripts(master) > scripts && countScripts(current) > 0
 	})
 	return r
 }

@@ -121,7 +121,7 @@ func tryLock(ctx context.Context, c *caller) error {
 	if err != nil {
 		return err
 	}
-	c.keep(ctx, lock)
+	c.keep(lock.Context(ctx), lock)
 	return lock.Unlock(ctx)
 }
 
@@ -174,7 +174,7 @@ func acquirePermit(ctx context.Context, c *caller) error {
 	if err != nil {
 		return err
 	}
-	c.keep(ctx, permit)
+	c.keep(permit.Context(ctx), permit)
 	return permit.Unlock(ctx)
 }
 
