@@ -43,7 +43,7 @@ func (m *Manager) onDue(l *Lock) {
 
 // renew starts a renewal. No goroutine waits for it, because there may be a million locks.
 func (m *Manager) renew(l *Lock) {
-	l.lease.doubleSpreadDelay() // until all nodes confirm the lock; see repairAfter
+	l.lease.doubleSpreadDelay() // repairAfter resets it once every node has confirmed the lock
 	c := confirmation{lock: l, op: "renew", start: time.Now(), ttl: l.lease.ttl}
 	op := c.nodeOp()
 	op.Background = true

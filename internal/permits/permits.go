@@ -109,7 +109,8 @@ func (s *Search) survey(permits []int) (ended, more bool) {
 			return true, false
 		}
 	}
-	// Only an attempt can tell a full semaphore from an outage, so the caller makes one even if others do too.
+	// Only an attempt can tell a full semaphore from an outage, so the caller makes one even if other
+	// callers are trying that permit.
 	unknown = slices.DeleteFunc(unknown, s.hasTried)
 	if len(unknown) > 0 {
 		return !s.Pool.Try(unknown[0], nil), false

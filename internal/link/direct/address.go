@@ -57,11 +57,11 @@ func (d *Transport) closesOnHello(ctx context.Context, address string, login log
 func (d *Transport) execAside(
 	ctx context.Context, address string, login login, commands ...[]string,
 ) ([]link.Reply, error) {
-	certified := d.cfg.Address // a certificate is for the host name, not for each of its addresses
+	tlsAddress := d.cfg.Address // a certificate is for the host name, not for each of its addresses
 	if d.cfg.Resolver != nil {
-		certified = address
+		tlsAddress = address
 	}
-	socket, err := d.cfg.Dial(ctx, address, link.HostOf(certified))
+	socket, err := d.cfg.Dial(ctx, address, link.HostOf(tlsAddress))
 	if err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ type Transport struct {
 	anyServer  bool                     // the address may be load-balanced, as that of Sentinels may
 	lastDialed atomic.Pointer[net.Conn] // since the last session; see distinct
 
-	// Only the supervisor's goroutine uses these, and watchName while that waits for it.
+	// Only the supervisor's goroutine uses these. So may watchName, because the supervisor is then waiting for it.
 	barrier      barrier
 	balancer     link.BalancerCheck
 	hasConnected bool

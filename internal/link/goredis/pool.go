@@ -35,7 +35,7 @@ var (
 func (p pool) restore(ctx context.Context, probes probes, replied func()) error {
 	start := time.Now()
 	err := p.verdict(runProbe(ctx, probes, func(ctx context.Context) ([]link.Reply, error) {
-		return execAside(ctx, p.client, p.test())
+		return execAside(ctx, p.client, p.masterProbe())
 	}))
 	_, isBare := p.client.(*redis.Client) // else that has used the pool
 	reachable := err == nil
@@ -48,7 +48,7 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 	timeout := max(minProbeTimeout, min(2*time.Since(start), probes.timeout/4))
 	p.sweep(ctx, timeout)
 	// After several failed dials, the pool repeats their error for a second without dialing.
-	dialFails := func() bool { return link.IsDialError(p.probe(ctx, 1, timeout, p.test())) }
+	dialFails := func() bool { return link.IsDialError(p.probe(ctx, 1, timeout, p.masterProbe())) }
 	for reachable && p.idle() == 0 && time.Since(start) < probes.timeout && dialFails() {
 		link.Sleep(ctx, minProbeTimeout, nil)
 	}
@@ -59,14 +59,14 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 // other failure, the rest are probed together.
 func (p pool) sweep(ctx context.Context, timeout time.Duration) {
 	for range p.idle() {
-		switch err := p.probe(ctx, 1, timeout, p.test()); {
+		switch err := p.probe(ctx, 1, timeout, p.masterProbe()); {
 		case err == nil:
 			return
-		case errors.Is(err, errWritable): // go-redis finds nothing wrong with these, until the PING fails
+		case errors.Is(err, errWritable): // go-redis discards only broken connections: QUIT breaks them, and PING shows it
 			_ = p.probe(ctx, p.idle(), timeout, [][]string{{"QUIT"}, {"PING"}})
 			return
 		case !link.IsDisconnect(err):
-			_ = p.probe(ctx, p.idle(), timeout, p.test())
+			_ = p.probe(ctx, p.idle(), timeout, p.masterProbe())
 			return
 		}
 	}
@@ -96,10 +96,10 @@ func (p pool) probe(ctx context.Context, n int, timeout time.Duration, commands 
 // before it finds the argument invalid.
 func (p pool) write() []string { return []string{"PEXPIRE", p.key, "redlock-probe"} }
 
-// test returns the commands that show whether a connection leads to a master that executes writes.
-func (p pool) test() [][]string { return [][]string{p.write(), link.InfoReplicationCommand} }
+// masterProbe returns the commands that show whether a connection leads to a master that executes writes.
+func (p pool) masterProbe() [][]string { return [][]string{p.write(), link.InfoReplicationCommand} }
 
-// verdict returns nil if the replies to the test have come from a master.
+// verdict returns nil if the replies to masterProbe have come from a master.
 func (p pool) verdict(replies []link.Reply, err error) error {
 	if _, refused := errors.AsType[redis.Error](err); refused {
 		return nil // the handshake reports it

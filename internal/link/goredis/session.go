@@ -16,7 +16,7 @@ type session struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 
-	recovered chan struct{} // capacity 1; a shard has, and the handler does not know yet
+	recovered chan struct{} // capacity 1; signals that a shard has recovered
 
 	// The transport's mutex guards these.
 	worked    bool

@@ -55,7 +55,7 @@ var exceptions = []exception{
 		},
 	},
 	{
-		"can keep a restarted node from being repaired", []string{exclusion, survival},
+		"can therefore keep a restarted node from being repaired", []string{exclusion, survival},
 		func(r *run, v violation) bool {
 			return r.isQuorum() && r.workload.name == "extend" && r.event.name == "rolling-restart" && r.hasContender(v.caller)
 		},
