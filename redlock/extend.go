@@ -96,6 +96,9 @@ func (c confirmation) nodeOp() (op node.Op) {
 const (
 	maxRepairTime    = 4 * time.Second // by then a silent node is down, and no longer prolongs contenders' attempts
 	maxRepairBackoff = 50 * time.Millisecond
+
+	// maxRepairReserve is short, because a silent node is dialed only once its connection has been given up.
+	maxRepairReserve = 500 * time.Millisecond
 )
 
 // confirm runs a confirmation for a caller. If too few of the nodes that reply have the key, it
@@ -105,11 +108,12 @@ func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 	if err := c.lock.Err(); err != nil { // it has just ended, which leaves no time for a round
 		return err
 	}
-	// Half of the context's time is kept for the repair. The first round can still win during that half.
+	// The last part of the context's time is kept for the repair. The first round can still win during that.
 	end, bounded := ctx.Deadline()
-	cutShort := bounded && time.Until(end)/2 < timeout.deciding
+	untilRepair := time.Until(end) - min(time.Until(end)/2, maxRepairReserve)
+	cutShort := bounded && untilRepair < timeout.deciding
 	if cutShort {
-		timeout.deciding = time.Until(end) / 2
+		timeout.deciding = untilRepair
 	}
 	deadline := c.start.Add(max(2*timeout.straggler, min(maxRepairTime, c.lock.Remaining()/2)))
 	var first *round

@@ -291,8 +291,20 @@ func TestRepair_RefusedDial(t *testing.T) {
 		lock := r.lockOnBareMajority()
 		r.nodes[0].Kill()
 		faketime.Advance(time.Second)
-		_ = lock.Extend(withTimeout(t, 200*time.Millisecond), 0) // a client finds its connection closed
-		faketime.Advance(3 * time.Second)
 		require.NoError(t, lock.Extend(withTimeout(t, 200*time.Millisecond), 0))
+	})
+}
+
+// With a context of more than two seconds, an extension reaches the successor of a silent master before it
+// repairs, and so finds the lock lost.
+func TestRepair_AfterCrash(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[0].Blackhole(true)
+		r.net.Redirect(nodeAddress(0), r.net.Start(t, "10.0.0.9:6379"))
+		r.mustUnlock(r.mustLock(r.newManager(redlock.Config{}), "a"))
+		require.ErrorIs(t, lock.Extend(withTimeout(t, 2100*time.Millisecond), 0), redlock.ErrLost)
+		require.NoError(t, r.Close(t.Context()))
 	})
 }
