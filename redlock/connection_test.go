@@ -330,7 +330,7 @@ func TestConnection_DeadSubscription(t *testing.T) {
 		r.nodes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			return fakeredis.Action{DropReply: c.Conn == subscription}
 		})
-		faketime.Advance(12 * time.Second)
+		faketime.Advance(5 * time.Second)
 		r.mustUnlock(lock)
 		require.Equal(t, "waiters with the lock", len(won), 1)
 	})

@@ -14,7 +14,10 @@ import (
 
 const (
 	subscriberIdleTime = 30 * time.Second // for which a connection without channels is kept
-	subscriberPing     = 2 * time.Second  // a connection that has not replied to a ping by the next one is dead
+
+	// A connection that has been silent for pingAfter ticks gets a ping. After deadAfter ticks it is replaced.
+	subscriberTick       = time.Second
+	pingAfter, deadAfter = 2, 4
 )
 
 // A Subscriber receives Pub/Sub messages on a connection of its own, which it opens for the
@@ -137,12 +140,12 @@ func (s *Subscriber) serve() (idle bool) {
 	defer func() { _ = pubsub.Close() }()
 	defer cancel() // closes the socket of a client that was dialed for this call
 	channels, err := s.sendChanges(ctx, pubsub)
-	var silent atomic.Bool
+	var silence atomic.Int32 // ticks since the last message
 	receiver.Go(func() {
 		defer cancel()
-		s.receive(ctx, pubsub, noTimeout(client), &silent)
+		s.receive(ctx, pubsub, noTimeout(client), &silence)
 	})
-	ticker := time.NewTicker(subscriberPing)
+	ticker := time.NewTicker(subscriberTick)
 	defer ticker.Stop()
 	for lastChange := time.Now(); err == nil && (channels > 0 || keepIdle); {
 		select {
@@ -152,12 +155,14 @@ func (s *Subscriber) serve() (idle bool) {
 		case <-ctx.Done():
 			return false
 		case <-ticker.C:
-			idle = channels == 0 && time.Since(lastChange) > subscriberIdleTime-subscriberPing
-			if idle || silent.Load() {
+			idle = channels == 0 && time.Since(lastChange) > subscriberIdleTime-subscriberTick
+			ticks := silence.Add(1)
+			if idle || ticks == deadAfter {
 				return idle
 			}
-			silent.Store(true)
-			err = pubsub.Ping(ctx)
+			if ticks == pingAfter {
+				err = pubsub.Ping(ctx)
+			}
 		}
 	}
 	return err == nil
@@ -208,10 +213,10 @@ func (s *Subscriber) group(changes map[string]Notify) map[changeGroup][]string {
 }
 
 // receive dispatches messages until the connection fails.
-func (s *Subscriber) receive(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration, silent *atomic.Bool) {
+func (s *Subscriber) receive(ctx context.Context, pubsub *redis.PubSub, timeout time.Duration, silence *atomic.Int32) {
 	for {
 		message, err := receiveWithin(ctx, pubsub, timeout)
-		silent.Store(false)
+		silence.Store(0)
 		switch message := message.(type) {
 		case *redis.Message:
 			s.notify(message.Channel, message.Payload, true)
