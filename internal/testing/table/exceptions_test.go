@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/redlock"
@@ -68,6 +69,14 @@ var exceptions = []exception{
 				limit *= float64(r.fleet.managers)
 			}
 			return r.deployment.has(slots) && r.workload.name == "semaphore-200" && v.excess > 0 && v.excess <= limit
+		},
+	},
+	{
+		"Allow for that in the TTL, or give the manager the addresses", []string{survival},
+		func(r *run, _ violation) bool {
+			const readTimeout = 5 * time.Second // for which a lookup of the client waits for the silent master
+			lateClient := r.access.name == "client" && r.workingAt > r.eventTime.to+readTimeout
+			return lateClient && r.deployment.has(slots) && r.event.name == "hang-failover"
 		},
 	},
 	{

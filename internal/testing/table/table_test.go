@@ -95,7 +95,7 @@ func (c cell) check(t *testing.T) {
 		}
 	}
 	if t.Failed() {
-		t.Logf("the event lasted from %v to %v", r.eventTime.from, r.eventTime.to)
+		t.Logf("the event lasted %v, and the application worked again at %v", r.eventTime, r.workingAt)
 		// The seed does not fix the library's jitter or the order of goroutines.
 		t.Logf("replay: go test ./internal/testing/table -count 20 -failfast -table.all -table.seed %d -run '^%s$'",
 			*seed, strings.ReplaceAll(t.Name(), "/", "$/^"))
