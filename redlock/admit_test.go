@@ -100,3 +100,30 @@ func TestAdmit_EndsQuarantine(t *testing.T) {
 		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }
+
+// Admit does not wait for the return of a node that has gone down, however long the timeouts are.
+func TestAdmit_NodeGoesDown(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		cfg := guardOf(time.Minute, "")
+		cfg.NodeTimeout = time.Minute
+		for i := range r.nodes {
+			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), ConnectTimeout: time.Minute})
+		}
+		m := r.newManager(cfg)
+		admitWithin := func(limit time.Duration) {
+			start := time.Now()
+			require.NoError(t, m.Admit(t.Context()))
+			require.Between(t, "elapsed time", time.Since(start), 0, limit)
+		}
+		admitWithin(time.Second)
+
+		r.nodes[1].Pause() // meanwhile, node 0 is admitted and goes down
+		time.AfterFunc(100*time.Millisecond, func() {
+			r.nodes[0].Kill()
+			r.nodes[1].Resume()
+		})
+		admitWithin(4 * time.Second)
+		admitWithin(time.Second)
+	})
+}

@@ -28,8 +28,10 @@ func (m *Manager) Admit(ctx context.Context) error {
 	defer m.calls.leave()
 	ping := node.Reconnect(new(node.Ping()))
 	admitted := m.admitReachable(ctx)
+	timeout := m.cfg.timeouts(m.cfg.TTL).atMost(admitTimeout) // the ping waits for a node that has gone down
+	allVote := func(t tally) bool { return t.yes >= admitted || t.complete() }
 	for start := time.Now(); time.Since(start) < admitTimeout; {
-		voting := m.quorum.runOnAll(ctx, ping, m.cfg.timeouts(m.cfg.TTL)).tally().yes
+		voting := m.quorum.run(ctx, m.quorum.newCalls, ping, timeout, allVote).count().yes
 		if voting >= admitted || !m.quorum.sleep(ctx, admitPoll, nil) {
 			break
 		}
