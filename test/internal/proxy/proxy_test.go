@@ -65,6 +65,12 @@ func TestProxy_Actions(t *testing.T) {
 			}
 			awaitCounter(t, server, tc.executed)
 			if tc.action == Hold {
+				require.Eventually(t, func() error {
+					if p.Count("INCR") == 0 {
+						return errors.New("the proxy has not read the command")
+					}
+					return nil
+				})
 				conn.Close() // the sender may be gone
 				p.Release()
 				awaitCounter(t, server, "1")
