@@ -163,6 +163,10 @@ func ParseNode(uri string) (Node, error) {
 //   - Replication: replicas.
 //   - Validated but ignored: encoding, minsize, maxsize.
 //
+// The client certificate and its key are read again for each new connection, so
+// that a renewal takes effect. While the files are missing or do not match, the
+// last good pair is used. The file in ssl_ca_certs is read only once.
+//
 // If master is set, host and port are the address of a Sentinel.
 //
 // All errors are of type [*ConfigError], with a Field such as nodes[2].port.

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 )
 
 const msgTLSDisabled = "a TLS option is set but TLS is disabled; use rediss:// or set ssl to true"
@@ -48,15 +50,45 @@ func (b *nodeBuilder) loadTLS() {
 		}
 	}
 	if s.certFile != "" {
-		certificate := b.readPEM("ssl_certfile", s.certFile)
-		key := b.readPEM("ssl_keyfile", cmp.Or(s.keyFile, s.certFile)) // one file may hold both
-		pair, err := tls.X509KeyPair(certificate, key)
-		if err != nil {
-			b.fail("ssl_certfile", "invalid certificate or key: %v", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
+		keyFile := cmp.Or(s.keyFile, s.certFile) // one file may hold both
+		config.Certificates = []tls.Certificate{b.readPair(s.certFile, keyFile)}
+		config.GetClientCertificate = rereadPair(absolute(s.certFile), absolute(keyFile), config.Certificates[0])
 	}
 	b.node.TLSConfig = config
+}
+
+// rereadPair returns a GetClientCertificate function that reads the files for each connection, so that a
+// renewed certificate takes effect. While they are missing or do not match, it uses the last good pair.
+func rereadPair(
+	certFile, keyFile string, first tls.Certificate,
+) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	var lastGood atomic.Pointer[tls.Certificate]
+	lastGood.Store(&first)
+	return func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		b := newNodeBuilder("")
+		if pair := b.readPair(certFile, keyFile); b.err == nil {
+			lastGood.Store(&pair)
+		}
+		if pair := lastGood.Load(); request.SupportsCertificate(pair) == nil {
+			return pair, nil
+		}
+		return new(tls.Certificate), nil // like crypto/tls, send none if the server would reject it
+	}
+}
+
+// absolute returns a name that stays valid when the process changes its directory.
+func absolute(filename string) string {
+	name, _ := filepath.Abs(filename)
+	return cmp.Or(name, filename)
+}
+
+// readPair reads the client's certificate and key.
+func (b *nodeBuilder) readPair(certFile, keyFile string) tls.Certificate {
+	pair, err := tls.X509KeyPair(b.readPEM("ssl_certfile", certFile), b.readPEM("ssl_keyfile", keyFile))
+	if err != nil {
+		b.fail("ssl_certfile", "invalid certificate or key: %v", err)
+	}
+	return pair
 }
 
 // readPEM reads the file named by a setting. Errors omit the file name, because

@@ -24,13 +24,8 @@ func TestTLS_Handshake(t *testing.T) {
 	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MaxVersion: tls.VersionTLS12}
 	server.StartTLS()
 	defer server.Close()
-	pair := server.TLS.Certificates[0]
-	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
-	require.NoError(t, err)
-	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
 	file := filepath.Join(t.TempDir(), "both.pem")
-	require.NoError(t, os.WriteFile(file, text, 0o600))
+	writePair(t, file, server.TLS.Certificates[0])
 	for query, wanted := range map[string]string{ // what the handshake fails with
 		"ssl_ca_certs=FILE&ssl_certfile=FILE":                  "",
 		"ssl_ca_certs=FILE&ssl_certfile=FILE&ssl_keyfile=FILE": "",
@@ -51,6 +46,46 @@ func TestTLS_Handshake(t *testing.T) {
 			t.Errorf("handshake with %s = %v, want %q", query, err, wanted)
 		}
 	}
+}
+
+// writePair writes a certificate chain and its key into one file.
+func writePair(t *testing.T, file string, pair tls.Certificate) {
+	t.Helper()
+	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	require.NoError(t, err)
+	text := pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
+	for _, certificate := range pair.Certificate {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})...)
+	}
+	require.NoError(t, os.WriteFile(file, text, 0o600))
+}
+
+// A renewed certificate is found after the process has changed its directory. It is not sent to a server that
+// asks for another CA, which may accept a client without one.
+func TestTLS_GetClientCertificate(t *testing.T) {
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	pair := server.TLS.Certificates[0]
+	dir := t.TempDir()
+	t.Chdir(dir)
+	writePair(t, "both.pem", pair)
+	n, err := ParseNode("rediss://h?ssl_certfile=both.pem", "node")
+	require.NoError(t, err)
+
+	t.Chdir(t.TempDir())
+	pair.Certificate = append(pair.Certificate, pair.Certificate[0])
+	writePair(t, filepath.Join(dir, "both.pem"), pair)
+	request := &tls.CertificateRequestInfo{
+		Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{tls.PSSWithSHA256},
+	}
+	sent, err := n.TLSFor("h").GetClientCertificate(request)
+	require.NoError(t, err)
+	require.Equal(t, "certificates", len(sent.Certificate), 2)
+
+	request.AcceptableCAs = [][]byte{[]byte("another CA")}
+	sent, err = n.TLSFor("h").GetClientCertificate(request)
+	require.NoError(t, err)
+	require.Equal(t, "certificates", len(sent.Certificate), 0)
 }
 
 // TLS is enabled separately for the Sentinels and the master. Both use the roots of TLSConfig.

@@ -3,6 +3,7 @@ package integration
 import (
 	"fmt"
 	"net/url"
+	"os"
 	"strings"
 	"testing"
 
@@ -40,7 +41,34 @@ func TestTLS_ClientCertificate(t *testing.T) {
 			return redlock.Node{Host: "127.0.0.1", Port: s.Port, TLSConfig: ca.Config(t, client)}
 		},
 	})
-	q.wantHint(t, q.uris("redis", "db=0"), "requires TLS")
+	q.wantHint(t, q.uris("redis", "db=0"), "rediss://")
+}
+
+// Each new connection reads the client certificate again. While the files are missing or do not match, the
+// last good pair stays in use.
+func TestTLS_Renewal(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	cert, key := ca.Expired(t).Files(t)
+	q := own(t, 1, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Server(t), ClientCert: true}})
+	nodes, err := redlock.ParseNodes(q.uris("rediss", url.Values{
+		"ssl_ca_certs": {ca.File(t)}, "ssl_certfile": {cert}, "ssl_keyfile": {key},
+	}.Encode()))
+	require.NoError(t, err)
+	running := q.open(t, redlock.Config{Nodes: nodes})
+	if err := running.Ping(t.Context()); err == nil {
+		t.Fatal("Ping with an expired certificate succeeded")
+	}
+
+	renewed := ca.Client(t)
+	require.NoError(t, os.WriteFile(cert, renewed.Cert, 0o600))
+	require.NoError(t, os.WriteFile(key, renewed.Key, 0o600))
+	require.Eventually(t, func() error { return running.Ping(t.Context()) })
+
+	require.NoError(t, os.WriteFile(cert, ca.Client(t).Cert, 0o600))
+	require.NoError(t, q.open(t, redlock.Config{Nodes: nodes}).Ping(t.Context()))
+	require.NoError(t, os.Remove(key))
+	require.NoError(t, q.open(t, redlock.Config{Nodes: nodes}).Ping(t.Context()))
 }
 
 // wantHint requires that Ping fails on nodes, with words in the errors of a majority.
