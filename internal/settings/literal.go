@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"regexp"
 	"strings"
 	"unicode"
@@ -21,6 +22,9 @@ var (
 	startsWithDash  = regexp.MustCompile(`^(-[^\s-]|[–—])`).MatchString
 	hasTwoAddresses = regexp.MustCompile(`:\d+(/\d+)?,? +[\w.-]+:\d+(/\d+)?$`).MatchString
 	userinfo        = regexp.MustCompile(`[^/\s]*@`)
+
+	// connectionString matches the start of "host:6380,password=secret,ssl=True", or one of its options.
+	connectionString = regexp.MustCompile(`(?i)^(?:([\w.-]+:\d+),)?(?:[^@/?]*,)? *(?:password|ssl|user|abortConnect) *=`)
 )
 
 // CheckLiteral rejects text from a file that is unlikely to be meant as it stands. It is for a setting that
@@ -40,6 +44,9 @@ func CheckLiteral(text, field string) error {
 // explainTyping returns the slip that has made an address invalid, or "" if it finds none. The parser would
 // only name the first character that it cannot accept.
 func explainTyping(address string) string {
+	if cause := explainConnectionString(address); cause != "" {
+		return cause
+	}
 	address = userinfo.ReplaceAllString(address, "") // a password can contain anything
 	address, _, _ = strings.Cut(address, "password=")
 	switch {
@@ -55,4 +62,15 @@ func explainTyping(address string) string {
 		return msgSeveral
 	}
 	return ""
+}
+
+// explainConnectionString shows the URI for a connection string of StackExchange.Redis, which Azure hands out.
+// It returns "" for any other text.
+func explainConnectionString(text string) string {
+	match := connectionString.FindStringSubmatch(text)
+	if match == nil {
+		return ""
+	}
+	return "a .NET connection string is not an address; write rediss://:PASSWORD@" + cmp.Or(match[1], "HOST:PORT") +
+		", or redis:// for a server without TLS"
 }

@@ -76,3 +76,28 @@ func TestParseNodes_ErrorCause(t *testing.T) {
 		}
 	}
 }
+
+// A .NET connection string is refused with the URI that it stands for, wherever it is written.
+func TestParseNodes_ConnectionString(t *testing.T) {
+	const azure = "a.example.net:6380,password=s3cret/+x=,ssl=True,abortConnect=False"
+	for _, c := range []struct {
+		input   any
+		address string
+	}{
+		{azure, "a.example.net:6380"},
+		{`"` + azure + `"`, "a.example.net:6380"},
+		{[]string{"b:1", azure}, "a.example.net:6380"},
+		{map[string]any{"host": azure}, "a.example.net:6380"},
+		{"a:10000, abortConnect=false, ssl=true, Password=s3cret", "a:10000"},
+		{"a:1,password=s3cret@b", "a:1"},
+		{"a,user=u,password=s3cret", "HOST:PORT"},
+		{"password=s3cret,a:1", "HOST:PORT"},
+		{"redis://b " + azure, "HOST:PORT"},
+	} {
+		_, err := ParseNodes(c.input)
+		want := "rediss://:PASSWORD@" + c.address
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("%v: got %v, want %q and no secret", c.input, err, want)
+		}
+	}
+}

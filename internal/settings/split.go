@@ -62,6 +62,9 @@ func splitNodes(text string) (any, error) {
 	case isQuotedList(text):
 		return normalize(quotedItem.FindAllString(text, maxNodes+1)), nil
 	}
+	if cause := explainConnectionString(text); cause != "" { // its commas do not separate nodes
+		return nil, errorf("nodes", "%s", cause)
+	}
 	if err := checkWords(text); err != nil {
 		return nil, err
 	}
