@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -78,11 +77,7 @@ func (r *round) timeOut(after time.Duration) tally {
 	answering := make([]bool, len(r.quorum.nodes))
 	for i, n := range r.quorum.nodes {
 		answering[i] = n.Answering()
-		missing := "no reply"
-		if !n.Connected() {
-			missing = "no connection"
-		}
-		failures[i] = &node.Result{Vote: node.Failed, Err: fmt.Errorf("%s within %v", missing, after), Unreachable: true}
+		failures[i] = &node.Result{Vote: node.Failed, Err: n.TimeoutError(after), Unreachable: true}
 	}
 	r.mu.Lock()
 	r.timedOut = true

@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -80,6 +81,28 @@ func TestConnection_Silent(t *testing.T) {
 		faketime.Advance(15 * time.Second)
 		r.mustLock(r.Manager, "a")
 		r.requireKeys("a", 3)
+	})
+}
+
+// A server that has never replied may be waiting for a TLS handshake. The errors say so, whichever timeout
+// ends the call, but not once the server has replied.
+func TestConnection_SilentFromTheStart(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		wantHint := func(want bool) {
+			for _, ttl := range []time.Duration{time.Second, 4 * time.Second, time.Minute, time.Second} {
+				_, err := r.TryLock(t.Context(), "job", redlock.WithTTL(ttl))
+				require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				require.Equal(t, fmt.Sprintf("hint in %q", err), strings.Contains(err.Error(), "rediss://"), want)
+			}
+		}
+		r.nodes[0].Pause()
+		wantHint(true)
+		r.nodes[0].Resume()
+		faketime.Advance(5 * time.Second)
+		require.NoError(t, r.Ping(t.Context()))
+		r.nodes[0].Pause()
+		wantHint(false)
 	})
 }
 

@@ -104,6 +104,11 @@ var nodeErrors = []errorCase{
 	{"it hangs up, as one that wants TLS does", ofNode(redlock.Node{}, func(n *fakeredis.Node) {
 		n.OnCommand(func(fakeredis.Command) fakeredis.Action { return fakeredis.Action{CutReply: true} })
 	})},
+	{"it refuses plain text, as Redis Cloud does", ofNode(redlock.Node{}, func(n *fakeredis.Node) {
+		n.OnCommand(func(fakeredis.Command) fakeredis.Action {
+			return fakeredis.Action{Reply: "-ERR unencrypted connection is prohibited\r\n"}
+		})
+	})},
 	{"it speaks no TLS", ofNode(redlock.Node{TLS: true}, noFault)},
 	{"its certificate is of an unknown authority", ofTLS("example.com", false, tls.NoClientCert)},
 	{"its certificate is for another host", ofTLS("redis.internal", true, tls.NoClientCert)},

@@ -27,6 +27,7 @@ func (f *Fault) Error() string { return f.Problem }
 // knownFaults recognizes faults by the error texts of go-redis, crypto/tls and servers.
 var knownFaults = []struct{ pattern, setting, problem string }{
 	{"redis: (can't parse|invalid reply)|unexpected reply", "", "is not a Redis server, or requires TLS (rediss://)"},
+	{"unencrypted connection is prohibited", "tls", "requires TLS (rediss://)"}, // Redis Cloud
 	{"WRONGPASS|NOAUTH|invalid password|without any password", "password", "rejected the user name or password"},
 	{"DENIED", "password", "is in protected mode and needs a password"},
 	{"NOPERM", "username", "denied the handshake to this ACL user"},
@@ -39,6 +40,9 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 	{"tls: ", "tls", "failed the TLS handshake"},
 }
 
+// ErrNoConnection is the cause of a timeout that ended before the server had replied to a handshake.
+var ErrNoConnection = errors.New("no connection")
+
 var errTLSHandshake = errors.New("TLS handshake")
 
 // Explain turns a failure to connect into a [Fault] if it is one, and otherwise adds a hint.
@@ -49,24 +53,34 @@ func (cfg *Config) Explain(err error) error {
 	if errors.Is(err, ErrOtherServer) {
 		return &Fault{Problem: "is a load balancer, not one server: " + err.Error()}
 	}
-	reached := !IsDialError(err)
-	hint := ""
-	switch {
-	case errors.Is(err, errTLSHandshake):
-		hint = " (perhaps it does not use TLS)"
-	case reached && IsDisconnect(err):
-		hint = " (perhaps it requires TLS or a client certificate, or has just stopped)"
-	}
 	if IsTimeout(err) {
-		return fmt.Errorf("no connection within %v%s", cfg.ConnectTimeout, hint)
+		return fmt.Errorf("%w within %v%s", ErrNoConnection, cfg.ConnectTimeout, cfg.hint(err))
 	}
 	for _, known := range knownFaults {
-		if reached && regexp.MustCompile(known.pattern).MatchString(err.Error()) {
+		if !IsDialError(err) && regexp.MustCompile(known.pattern).MatchString(err.Error()) {
 			detail := strings.TrimPrefix(Sanitize(err).Error(), errTLSHandshake.Error()+": ")
+			if known.setting == "ssl_ca_certs" || known.setting == "tls_server_name" {
+				detail += " (if the provider publishes no CA for it, skip_verify=true connects without verification)"
+			}
 			return &Fault{known.setting, known.problem + ": " + detail}
 		}
 	}
-	return fmt.Errorf("connect: %w%s", Sanitize(err), hint)
+	return fmt.Errorf("connect: %w%s", Sanitize(err), cfg.hint(err))
+}
+
+// hint returns the likely cause of a failure to connect, in parentheses, or "".
+func (cfg *Config) hint(err error) string {
+	switch {
+	case IsDialError(err):
+		return ""
+	case errors.Is(err, errTLSHandshake):
+		return " (perhaps it does not use TLS)"
+	case IsDisconnect(err) && cfg.TLS("") == nil:
+		return " (perhaps it requires TLS, with rediss://, or has just stopped)"
+	case IsDisconnect(err):
+		return " (perhaps it requires a client certificate, or has just stopped)"
+	}
+	return ""
 }
 
 // IsTimeout reports whether a deadline has caused err.

@@ -27,6 +27,7 @@ type health struct {
 // Accept rejects a server that must not vote.
 func (h *health) Accept(server *link.Server, exec link.Exec) error {
 	n := h.node
+	n.hasReplied.Store(true)
 	if err := h.checkRole(server); err != nil {
 		return err
 	}
@@ -166,7 +167,7 @@ func (h *health) Tick() { h.node.cleanUp() }
 func (h *health) BeforeWriteLocked() { h.node.flushBatchLocked() }
 
 // Explain returns a *settings.Error that names the setting if only a change of configuration can
-// fix err, and otherwise err.
+// fix err, and otherwise err, with a hint if the server has never replied.
 func (n *Node) Explain(err error) error {
 	fault, isFault := errors.AsType[*link.Fault](err)
 	switch {
@@ -175,6 +176,9 @@ func (n *Node) Explain(err error) error {
 		fault = &link.Fault{Setting: "username", Problem: "denied a command for lack of an ACL permission: " + err.Error()}
 	case link.HasCode(err, "NOAUTH", "WRONGPASS", "MOVED", "ASK", "unknown command"):
 		fault = &link.Fault{Problem: "rejected a command that locks need: " + err.Error()}
+	case errors.Is(err, link.ErrNoConnection) && !n.hasReplied.Load() && n.cfg.Settings.TLSFor("") == nil:
+		// Some hosted services accept a plain connection on their TLS port, and stay silent.
+		return fmt.Errorf("%w (check the address and the firewall, or use rediss:// if it requires TLS)", err)
 	default:
 		return err
 	}

@@ -8,11 +8,13 @@ package node
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -50,6 +52,7 @@ type Node struct {
 	mayReadReplicas bool           // the client may route read-only commands to a replica
 	retired         sync.WaitGroup // closes the earlier transports
 	watches         watches
+	hasReplied      atomic.Bool // to a handshake, at any time
 
 	mu           link.Mutex // guards the transport's queue, this node's claims and the fields below
 	transport    link.Transport
@@ -173,6 +176,14 @@ func (n *Node) Connected() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.transport.StatusLocked().Connected
+}
+
+// TimeoutError returns the error for a call that has had no result after d.
+func (n *Node) TimeoutError(d time.Duration) error {
+	if !n.Connected() {
+		return fmt.Errorf("%w within %v", link.ErrNoConnection, d)
+	}
+	return fmt.Errorf("no reply within %v", d)
 }
 
 // Answering reports whether the node's server is being connected, or has just been, and replies.
