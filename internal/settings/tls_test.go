@@ -31,9 +31,9 @@ func TestTLS_Handshake(t *testing.T) {
 		"ssl_ca_certs=FILE&ssl_certfile=FILE&ssl_keyfile=FILE": "",
 		"ssl_cert_reqs=CERT_NONE&ssl_certfile=FILE":            "",
 		"ssl_cert_reqs=none&ssl_certfile=FILE":                 "",
-		"ssl_cert_reqs=Optional&ssl_certfile=FILE":             "unknown authority",
-		"ssl_cert_reqs=CERT_REQUIRED&ssl_certfile=FILE":        "unknown authority",
-		"ssl_certfile=FILE":                                    "unknown authority",
+		"ssl_cert_reqs=Optional&ssl_certfile=FILE":             "failed to verify",
+		"ssl_cert_reqs=CERT_REQUIRED&ssl_certfile=FILE":        "failed to verify",
+		"ssl_certfile=FILE":                                    "failed to verify",
 		"ssl_ca_certs=FILE":                                    "remote error",
 	} {
 		n, err := ParseNode("rediss://h?"+strings.ReplaceAll(query, "FILE", url.QueryEscape(file)), "node")
