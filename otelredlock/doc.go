@@ -65,6 +65,11 @@
 // The span of a failed call has status Error, with the error message as its
 // description.
 //
+// # Binary names
+//
+// OTLP requires UTF-8. A resource name, node name or error message that is not
+// UTF-8 is recorded as a quoted Go string, such as "order:\xff".
+//
 // # Grafana
 //
 // The file dashboard.json in this package's directory is a Grafana dashboard that

@@ -50,5 +50,5 @@ func inState(name string, votes bool) metric.MeasurementOption {
 	if votes {
 		state = "up"
 	}
-	return metric.WithAttributeSet(attribute.NewSet(nodeNameKey.String(name), nodeStateKey.String(state)))
+	return metric.WithAttributeSet(attribute.NewSet(nodeNameKey.String(text(name)), nodeStateKey.String(state)))
 }

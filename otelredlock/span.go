@@ -20,9 +20,9 @@ func (r *recorder) span(name string, e redlock.LockEvent, o *outcome) {
 	_, span := r.tracer.Start(e.Context, name,
 		trace.WithTimestamp(end.Add(-e.Duration)),
 		trace.WithSpanKind(trace.SpanKindClient),
-		trace.WithAttributes(resourceKey.String(e.Resource)), trace.WithAttributes(o.attributes...))
+		trace.WithAttributes(resourceKey.String(text(e.Resource))), trace.WithAttributes(o.attributes...))
 	if o.failed && span.IsRecording() {
-		span.SetStatus(codes.Error, e.Err.Error())
+		span.SetStatus(codes.Error, text(e.Err.Error()))
 	}
 	span.End(trace.WithTimestamp(end))
 }
