@@ -19,13 +19,14 @@ import (
 // until it crashes, calls [Elector.Shutdown] or closes its Manager. Stopping the scheduler alone does
 // not end the leadership, because gocron does not notify an elector when a run ends.
 //
+// Every instance needs the same jobs. A job that the leader lacks runs nowhere, and no error is reported.
+//
 // An Elector is safe for concurrent use, but represents one instance: create one for each scheduler,
 // and install it with [Elector.Option].
 type Elector struct {
 	// OnError, if set before the scheduler starts, is called when an outage or a configuration error
-	// causes a trigger to be skipped, when a trigger that was waiting for the leader is dropped, and when
-	// the leader does not seem to have a job that is due here. gocron itself discards these errors.
-	// Calls are not concurrent.
+	// causes a trigger to be skipped, and when a trigger that was waiting for the leader is dropped.
+	// gocron itself discards these errors. Calls are not concurrent.
 	OnError func(error)
 
 	m        *redlock.Manager
@@ -247,9 +248,6 @@ func (c leaderCheck) IsLeader(ctx context.Context) error {
 	case err == nil:
 	case t.queued && t.unmatched:
 		e.report(fmt.Errorf("gocronredlock: %v was due during a shutdown, and the next leader has not run it", job))
-	case t.unmatched && g.history.neverRan(t, inPhase(ctx)):
-		e.report(fmt.Errorf("gocronredlock: %v was due, but the leader has not been seen to run it; "+
-			"it may lack the job, be busy with it, or have another clock", job))
 	case errors.Is(err, redlock.ErrTaken):
 	case ctx.Err() != nil:
 		c.carrier.carry(job, t)

@@ -295,35 +295,39 @@ func TestElector_GlobalContext(t *testing.T) {
 	})
 }
 
-// OnError reports a job that only a follower has. One in another phase is reported from its second trigger on.
+// A job that only a follower has runs nowhere. That is not reported, because a busy leader looks the same.
 func TestElector_MissingJob(t *testing.T) {
 	withElectors(t, func(f *fleet) {
-		f.start(0).add("job", everySecond(), 0)
-		f.advanceTo(2)
-		want := map[*instance]int64{}
-		for when, reports := range map[*gocron.JobDefinition]int64{
-			new(daily(30)):                       1,
-			new(everyMinute()):                   3,
-			new(gocron.DurationJob(time.Minute)): 2,
-			new(gocron.OneTimeJob(gocron.OneTimeJobStartImmediately())): 1,
-		} {
-			want[f.start(0).add("job", everySecond(), 0).add("extra", *when, 0)] = reports
-		}
+		f.start(0).add("job", everyMinute(), 0)
+		f.advanceTo(61)
+		follower := f.start(0).add("extra", everyMinute(), 0)
 		f.advanceTo(200)
+		f.wantStarts("job", 60, 120, 180)
 		f.wantRuns("extra", 0)
-		for follower, reports := range want {
-			follower.wantReports(reports)
-		}
+		follower.wantReports(0)
 	})
 }
 
-// A job that the leader has is not reported, although it is in another phase, starts at once or overruns.
+// A job is not reported because the leader has no free slot for it.
+func TestElector_BusyLeader(t *testing.T) {
+	withElectors(t, func(f *fleet) {
+		f.options = []gocron.SchedulerOption{gocron.WithLimitConcurrentJobs(1, gocron.LimitModeWait)}
+		f.start(0).add("long", daily(1), 40*time.Second).add("daily", daily(15), 0)
+		follower := f.start(2*time.Second).add("long", daily(1), 40*time.Second).add("daily", daily(15), 0)
+		f.advanceTo(45)
+		f.wantStarts("daily", 41)
+		follower.wantReports(0)
+	})
+}
+
+// A job that the leader has is not reported, although it is in another phase, starts at once, runs once or overruns.
 func TestElector_NoFalseReport(t *testing.T) {
 	withElectors(t, func(f *fleet) {
 		start := func() *instance {
 			f.jobOptions = nil
 			in := f.start(0).add("phase", gocron.DurationJob(time.Minute), 0).add("long", everyMinute(), 150*time.Second)
 			in.add("every", gocron.CronJob("@every 1m", false), 0)
+			in.add("once", gocron.OneTimeJob(gocron.OneTimeJobStartImmediately()), 0)
 			f.jobOptions = []gocron.JobOption{gocron.WithStartAt(gocron.WithStartImmediately())}
 			return in.add("immediate", everyMinute(), 0)
 		}
@@ -331,6 +335,7 @@ func TestElector_NoFalseReport(t *testing.T) {
 		f.advanceTo(25)
 		follower := start()
 		f.advanceTo(600)
+		f.wantStarts("once", 0)
 		follower.wantReports(0)
 	})
 }

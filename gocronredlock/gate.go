@@ -147,7 +147,6 @@ func (g gate) poll(ctx context.Context, t *trigger) (stopping bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	t.owner = owner.Token
 	t.ttl = max(t.ttl, owner.Remaining, 4*firstPoll)
 	if !owner.Locked && !t.queued {
 		if err := g.lease.tryAcquire(ctx); !errors.Is(err, redlock.ErrTaken) {
@@ -161,9 +160,6 @@ func (g gate) poll(ctx context.Context, t *trigger) (stopping bool, err error) {
 // is known to start no more runs.
 func (g gate) look(ctx context.Context, t *trigger) (stopping bool, err error) {
 	state, err := g.mark.check(ctx, t.coveredBy)
-	if errors.Is(err, redlock.ErrTaken) {
-		g.noteRun(ctx, state)
-	}
 	if err != nil {
 		return false, err
 	}
@@ -175,15 +171,6 @@ func (g gate) look(ctx context.Context, t *trigger) (stopping bool, err error) {
 		return false, nil
 	}
 	return g.elector.lookAtLeader(ctx)
-}
-
-// noteRun records that the leader has the job, given the mark of a run. It reads the lease once for each instance.
-func (g gate) noteRun(ctx context.Context, mark redlock.State) {
-	if s, _ := parseStamp(mark.Token); g.elector != nil && !g.history.knowsRunner(s.instance) {
-		if leader, err := g.lease.m.Inspect(ctx, g.lease.resource); err == nil {
-			g.history.sawRun(runner{instance: s.instance, owner: leader.Token})
-		}
-	}
 }
 
 // watchPhase looks for the owner's next run after t was skipped, until the job is triggered again. Only
@@ -202,9 +189,6 @@ func (g gate) watchPhase(ctx context.Context, t *trigger) {
 			s.lifetime = t.ttl
 		}
 		age := s.lifetime - state.Remaining
-		if state.Locked {
-			g.noteRun(ctx, state)
-		}
 		switch delay := time.Since(t.at) - age; {
 		case !state.Locked || delay < 0:
 			g.watchPhase(ctx, t)

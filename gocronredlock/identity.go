@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"reflect"
-	"strings"
 	"sync"
 	"time"
 
@@ -79,24 +78,6 @@ func identify(ctx context.Context) (job identity) {
 	job.name = t.record.FieldByName("name").String()
 	copy(job.id[:], t.record.FieldByName("id").Bytes())
 	return job
-}
-
-// inPhase reports whether the job with the given context is due at the same times on all instances, and not at
-// times that depend on their start. It reports false if that is unknown.
-func inPhase(ctx context.Context) bool {
-	t, ok := ctx.Value(tagKey{}).(*tag)
-	if !ok || !t.claim(ctx) {
-		return false
-	}
-	schedule, immediate := t.record.FieldByName("jobSchedule"), t.record.FieldByName("startImmediately")
-	if schedule.Kind() != reflect.Interface || schedule.IsNil() || immediate.Kind() != reflect.Bool {
-		return false
-	}
-	definition := reflect.Indirect(schedule.Elem())
-	kind := definition.Type().Name()
-	relative := strings.HasPrefix(kind, "duration") ||
-		kind == "cronJob" && strings.Contains(definition.FieldByName("crontab").String(), "@every")
-	return kind == "oneTimeJob" || !immediate.Bool() && !relative
 }
 
 func (job identity) anonymous() bool { return job.name == "" }

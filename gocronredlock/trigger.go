@@ -33,7 +33,6 @@ type trigger struct {
 	since     time.Time     // the start of its patience
 	polledAt  time.Time     // the start of the last poll that succeeded and was followed by a wait
 	queued    bool          // it has waited for a leader that was shutting down
-	owner     string        // the token of the lease at the last poll
 	unmatched bool          // the owner neither started a run nor left
 }
 
@@ -98,9 +97,6 @@ type history struct {
 	waited    time.Duration    // by the last trigger
 	intervals [2]time.Duration // the latest first
 	distant   int              // for the next trigger
-
-	runner   runner // the last that was seen
-	missedBy string // the token of the last lease under which a trigger was unmatched
 }
 
 // begin records a trigger.
@@ -145,32 +141,4 @@ func (h *history) sawDistantRun(t *trigger) {
 	if h.current == t {
 		h.distant = t.distant + 1
 	}
-}
-
-// A runner is another instance that has run the job.
-type runner struct {
-	instance string // as in its stamps
-	owner    string // the token of its lease
-}
-
-func (h *history) knowsRunner(instance string) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.runner.owner != "" && h.runner.instance == instance
-}
-
-func (h *history) sawRun(r runner) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.runner = r
-}
-
-// neverRan reports whether the owner that did not match t has not been seen to run the job at all. Unless the
-// instances' triggers are in phase, that takes a whole period to find out.
-func (h *history) neverRan(t *trigger, inPhase bool) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	watched := h.missedBy == t.owner
-	h.missedBy = t.owner
-	return h.runner.owner != t.owner && (inPhase || watched)
 }
