@@ -36,7 +36,7 @@ func (c *carrier) carry(job identity, t *trigger) {
 		}
 	})
 	time.AfterFunc(carryLimit, func() {
-		if shutDown := c.scheduler.Jobs() == nil; c.abandon(job, t) && !shutDown {
+		if shutDown := isShutDown(c.scheduler); c.abandon(job, t) && !shutDown {
 			c.report(fmt.Errorf("gocronredlock: %v was stopped or replaced while a trigger waited for the leader; "+
 				"the run is lost unless another instance starts it", job))
 		}

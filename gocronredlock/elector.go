@@ -86,19 +86,6 @@ func (e *Elector) Option() gocron.SchedulerOption {
 	})
 }
 
-// perScheduler combines the options that are chosen for a scheduler. It is generic because gocron does
-// not export their parameter type.
-func perScheduler[O ~func(S) error, S gocron.Scheduler](choose func(gocron.Scheduler) []O) O {
-	return func(s S) error {
-		for _, option := range choose(s) {
-			if err := option(s); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
 // Context returns a copy of parent that is also canceled when this instance does not lead, or ceases
 // to. Call it at the start of a run, and call cancel at the end.
 func (e *Elector) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {

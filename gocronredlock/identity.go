@@ -3,19 +3,13 @@ package gocronredlock
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"sync"
-	"time"
 
 	"github.com/go-co-op/gocron/v2"
 )
 
-// An identity tells a job from the others of its scheduler. It is zero if the job is anonymous.
-//
-// A gocron.Elector is given only the job's context. A gocron.Locker is given the name, but any job can
-// replace or disable it, and would then run on every instance. The context therefore carries gocron's
-// own record of the job, which is only ever read. A job is anonymous if it has a context of its own, or
-// if a version of gocron lacks the expected fields. Either way it runs only on the leader.
+// An identity tells a job from the others of its scheduler. An Elector finds it in the job's context, so a
+// job with a context of its own is anonymous: its identity is zero. It too runs only on the leader.
 type identity struct {
 	id   [16]byte
 	name string
@@ -25,7 +19,7 @@ type tagKey struct{}
 
 // A tag is the value that identifies a job's context.
 type tag struct {
-	record reflect.Value
+	identity func() identity
 
 	mu  sync.Mutex      // guards ctx
 	ctx context.Context // the job's; gocron replaces it when the scheduler stops
@@ -44,40 +38,21 @@ func (t *tag) claim(ctx context.Context) bool {
 
 // withIdentity returns the option that lets identify recognize the context of a job.
 func withIdentity() gocron.JobOption {
-	return perJob(func(job any) gocron.JobOption {
-		record := reflect.Indirect(reflect.ValueOf(job))
-		if !hasIdentity(record) || !record.FieldByName("parentCtx").IsZero() {
+	return perJob(func(record any) gocron.JobOption {
+		read := readRecord(record)
+		if read == nil {
 			return gocron.WithEventListeners() // changes nothing
 		}
-		return gocron.WithContext(context.WithValue(context.Background(), tagKey{}, &tag{record: record}))
+		return gocron.WithContext(context.WithValue(context.Background(), tagKey{}, &tag{identity: read}))
 	})
 }
 
-// perJob returns an option that is chosen for each job. It is generic because gocron does not export
-// the parameter type.
-func perJob[O ~func(J, time.Time) error, J any](choose func(job any) O) O {
-	return func(job J, now time.Time) error { return choose(job)(job, now) }
-}
-
-func hasIdentity(record reflect.Value) bool {
-	if record.Kind() != reflect.Struct {
-		return false
+// identify returns the identity of the job with the given context.
+func identify(ctx context.Context) identity {
+	if t, ok := ctx.Value(tagKey{}).(*tag); ok && t.claim(ctx) {
+		return t.identity()
 	}
-	id := record.FieldByName("id")
-	return id.IsValid() && id.Type().ConvertibleTo(reflect.TypeFor[[16]byte]()) && id.Kind() == reflect.Array &&
-		record.FieldByName("name").Kind() == reflect.String && record.FieldByName("parentCtx").IsValid()
-}
-
-// identify returns the identity of the job with the given context. gocron completes the record before
-// it schedules the job, and then works on copies.
-func identify(ctx context.Context) (job identity) {
-	t, ok := ctx.Value(tagKey{}).(*tag)
-	if !ok || !t.claim(ctx) {
-		return identity{}
-	}
-	job.name = t.record.FieldByName("name").String()
-	copy(job.id[:], t.record.FieldByName("id").Bytes())
-	return job
+	return identity{}
 }
 
 func (job identity) anonymous() bool { return job.name == "" }

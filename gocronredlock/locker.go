@@ -1,11 +1,9 @@
 package gocronredlock
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"sync"
 
@@ -85,12 +83,6 @@ func (l *Locker) Context(parent context.Context, name string) (ctx context.Conte
 		owned = j.gate.lease
 	}
 	return owned.context(parent)
-}
-
-// occupiesSlot reports whether the caller counts towards [gocron.WithLimitConcurrentJobs]. Only the stack shows
-// that, because gocron does not reveal its options.
-func occupiesSlot() bool {
-	return bytes.Contains(debug.Stack(), []byte("(*executor).limitModeRunner("))
 }
 
 // ownsJob reports whether this instance owns any job.
