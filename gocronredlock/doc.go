@@ -1,6 +1,7 @@
 // Package gocronredlock runs each job of a gocron v2 scheduler on one of several instances.
 //
-// A [Locker] assigns each job to the first instance that triggers it, and an [Elector] assigns all
+// A task that calls a [github.com/redlock-go/redlock/recipes.Job] needs no adapter. For other tasks,
+// a [Locker] assigns each job to the first instance that triggers it, and an [Elector] assigns all
 // jobs to one leader. Prefer the Locker unless the jobs must run in the same process. Either way the
 // owner keeps a renewed lock between runs, so the instances need neither synchronized clocks nor
 // schedules in phase.

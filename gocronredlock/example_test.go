@@ -8,8 +8,37 @@ import (
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redlock-go/redlock/gocronredlock"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
+
+// A task that calls a recipes.Job needs neither a Locker nor an Elector.
+func Example_withoutAdapter() {
+	// Setup: in-memory nodes, and a scheduler that triggers its job at once.
+	q, _ := redlocktest.Start(3) // a program calls redlock.New
+	defer q.Close()
+	m := q.Manager
+	s, _ := gocron.NewScheduler(gocron.WithGlobalJobOptions(gocron.WithStartAt(gocron.WithStartImmediately())))
+	defer s.Shutdown()
+	s.Start()
+	done := make(chan string, 1)
+	defer func() { fmt.Println(<-done) }()
+	writeReport := func(context.Context, *redlock.Lock) error {
+		done <- "wrote the report"
+		return nil
+	}
+
+	hourly := recipes.Job{Manager: m, Name: "report", Period: time.Hour}
+	task := gocron.NewTask(func(ctx context.Context) error {
+		_, err := hourly.Run(ctx, writeReport)
+		return err
+	})
+	if _, err := s.NewJob(gocron.CronJob("0 * * * *", false), task); err != nil {
+		fmt.Println(err)
+	}
+	// Output: wrote the report
+}
 
 func ExampleLocker() {
 	// Setup: in-memory nodes.
