@@ -19,6 +19,8 @@
 //     under a Locker. An Elector passes it to the updated job.
 //   - With an Elector, jobs that share a name or use [gocron.WithContext] share one record of the last
 //     run, so a change of leader can skip one of them because another has just run.
+//   - Under [gocron.LimitModeWait], a trigger that has queued for longer than the TTL can repeat the run
+//     of an owner that has left.
 //   - A DurationJob continues in the new owner's phase.
 //   - gocron does not stop a job whose lock is lost. To prevent an overlap after a network partition,
 //     a job must use [Locker.Context] or [Elector.Context].

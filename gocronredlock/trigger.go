@@ -88,8 +88,8 @@ func (t *trigger) coveredBy(mark redlock.State) bool {
 	return window == unknownWindow || age < window
 }
 
-// A history is what an instance has learned from the triggers of one job, because gocron does not
-// reveal its schedule.
+// A history is what an instance has learned from the triggers of one job. [gocron.Job.NextRuns] cannot replace it:
+// a Locker has no access to the Job, and Scheduler.Jobs blocks while StopJobs waits for the trigger.
 type history struct {
 	mu        sync.Mutex // guards the fields below
 	last      time.Time
