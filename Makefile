@@ -2,7 +2,9 @@
 SHELL := /bin/bash
 
 GO ?= go
-FUZZTIME ?= 10s
+
+# A number of inputs, because Go 1.26 sometimes reports the end of a duration as a failure.
+FUZZTIME ?= 100000x
 
 # Without their paths, all checkouts and worktrees share what the build cache has compiled.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
@@ -144,11 +146,16 @@ vuln: ## Look for known vulnerabilities in what users import
 	*) echo "govulncheck did not run, it could not be had or has no data: $$(echo "$$out" | tail -n 1)" ;; \
 	esac
 
-fuzz: ## Run each fuzz target for FUZZTIME (10s)
-	@grep -roE --include='*_test.go' --exclude-dir=.bin '^func Fuzz[A-Za-z_]+' . | sed 's|/[^/]*:func | |' | \
-	while read -r package target; do \
-		$(GO) test -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) $$package </dev/null || exit 1; \
-	done
+# The go command runs in the target's directory, and therefore in its module.
+fuzz: ## Run each fuzz target on FUZZTIME=100000x inputs, or for a duration such as 10m
+	@targets=$$(grep -roE --include='*_test.go' --exclude-dir=.bin '^func Fuzz[[:alnum:]_]*' . | sed 's|/[^/]*:func | |'); \
+	[ -n "$$targets" ] || { echo "found no fuzz target" >&2; exit 1; }; \
+	status=0; \
+	while read -r dir target; do \
+		echo "fuzz $$dir $$target"; \
+		$(GO) -C $$dir test -tags full -vet=off -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) </dev/null || status=1; \
+	done <<<"$$targets"; \
+	exit $$status
 
 bench: ## Measure beside other libraries, and write docs/benchmarks.md
 	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 45m ./bench/report

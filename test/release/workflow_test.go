@@ -29,3 +29,27 @@ func TestWorkflow_Steps(t *testing.T) {
 	}
 	shell{t: t, dir: root}.run("make", append([]string{"-n"}, targets...)...)
 }
+
+// make fuzz runs each target in its own directory. It fails if one fails, or if there is none.
+func TestWorkflow_Fuzz(t *testing.T) {
+	t.Parallel()
+	makefile, err := filepath.Abs(filepath.Join(root, "Makefile"))
+	require.NoError(t, err)
+	repo := newRepository(t, t.TempDir())
+	fuzz := func(program string) (string, error) { return repo.try("make", "-f", makefile, "fuzz", "GO="+program) }
+
+	_, err = fuzz("echo")
+	require.ErrorContains(t, err, "no fuzz target")
+
+	commit(repo, map[string]string{"a_test.go": "func FuzzUTF8(", "adapter/inner/b_test.go": "func FuzzB("})
+	out, err := fuzz("echo")
+	require.NoError(t, err)
+	for _, want := range []string{`-C \. test .* -fuzz \^FuzzUTF8\$`, `-C \./adapter/inner test .* -fuzz \^FuzzB\$`} {
+		if !regexp.MustCompile(want).MatchString(out) {
+			t.Errorf("make fuzz ran no go command that matches %s:\n%s", want, out)
+		}
+	}
+
+	_, err = fuzz("false")
+	require.ErrorContains(t, err, "exit status")
+}
