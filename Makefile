@@ -5,6 +5,7 @@ GO ?= go
 
 # A number of inputs, because Go 1.26 sometimes reports the end of a duration as a failure.
 FUZZTIME ?= 100000x
+FUZZ_FLAG = -fuzz
 
 # Without their paths, all checkouts and worktrees share what the build cache has compiled.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
@@ -39,7 +40,7 @@ test_modules = status=0; \
 	exit $$status
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
-.PHONY: suite-rest suite-fencing counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz controls cross clean
+.PHONY: suite-rest suite-fencing counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
 .PHONY: bench bench-matrix bench-contention bench-shared bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
@@ -153,9 +154,15 @@ fuzz: ## Run each fuzz target on FUZZTIME=100000x inputs, or for a duration such
 	status=0; \
 	while read -r dir target; do \
 		echo "fuzz $$dir $$target"; \
-		$(GO) -C $$dir test -tags full -vet=off -run '^$$' -fuzz "^$$target\$$" -fuzztime $(FUZZTIME) </dev/null || status=1; \
+		$(GO) -C $$dir test -tags full -vet=off -run '^$$' -fuzztime $(FUZZTIME) $(FUZZ_FLAG) "^$$target\$$" </dev/null || status=1; \
 	done <<<"$$targets"; \
 	exit $$status
+
+# The first input is a seed, so the result does not depend on chance. Behind -args, the flag does
+# not make the go command compile all dependencies again with instrumentation.
+fuzz-once: FUZZTIME = 1x
+fuzz-once: FUZZ_FLAG = -args -test.fuzzcachedir $(BIN)/fuzz -test.fuzz
+fuzz-once: fuzz ## Start the fuzzer on each target, for one input
 
 bench: ## Measure beside other libraries, and write docs/benchmarks.md
 	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 45m ./bench/report
