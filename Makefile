@@ -40,7 +40,7 @@ test_modules = status=0; \
 	exit $$status
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
-.PHONY: suite-rest suite-fencing counts newest simulate servers redis postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
+.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
 .PHONY: bench bench-matrix bench-contention bench-shared bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
@@ -84,8 +84,18 @@ suite-fencing: counts redis postgresql
 	@$(GO) -C examples/fencing tool -n versitygw >/dev/null
 	@$(call test_modules,examples/fencing,-race)
 
-# The other targets use the minimum version, which go.mod requires.
-newest: servers ## Run the tests of the transports with the newest go-redis
+# The other targets use the minimum versions, which go.mod requires.
+newest: newest-gocron newest-redis ## Run the tests with the newest gocron and the newest go-redis
+
+# -modfile does not work in a workspace, so the copy of go.mod gets the replace directive of go.work.
+newest-gocron:
+	@mkdir -p $(BIN) && cd gocronredlock && export GOWORK=off && \
+	cp go.mod $(BIN)/gocron.mod && cp go.sum $(BIN)/gocron.sum && \
+	$(GO) mod edit -replace github.com/redlock-go/redlock=../ $(BIN)/gocron.mod && \
+	$(GO) get -modfile $(BIN)/gocron.mod github.com/go-co-op/gocron/v2@latest && \
+	$(GO) test -modfile $(BIN)/gocron.mod -mod=mod -count=1 ./...
+
+newest-redis: servers
 	@for module in . test; do \
 		cp $$module/go.mod $(BIN)/newest.mod && cp $$module/go.sum $(BIN)/newest.sum && \
 		$(GO) -C $$module get -modfile $(BIN)/newest.mod github.com/redis/go-redis/v9@latest && \

@@ -44,5 +44,5 @@ jobs:
       # The servers run in Docker, which macOS runners have not.
       - run: make test-all
         if: ${{ !cancelled() && runner.os == 'Linux' }}
-      - run: make newest
+      - run: make -k newest
         if: ${{ !cancelled() && runner.os == 'Linux' }}
