@@ -79,7 +79,7 @@ build() (
 [ "$(uname)" = Linux ] || fail "the tests use containers on Linux only"
 command -v docker >/dev/null || fail "docker is missing"
 docker info >/dev/null 2>&1 || fail "the Docker daemon does not answer"
-build trixie redis-server,valkey-server redis:8 valkey/valkey:8.1 &
+build trixie redis-server,valkey-server redis:8.0 valkey/valkey:8.1 &
 builds=$!
 build forky valkey-server valkey/valkey:9 &
 builds="$builds $!"

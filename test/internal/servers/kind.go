@@ -53,7 +53,7 @@ var (
 	}
 	Redis80 = Kind{
 		Name:    "redis-8.0",
-		images:  []string{cmp.Or(os.Getenv("REDLOCK_TEST_IMAGE"), "redis:8"), "redlock-test:trixie"},
+		images:  []string{cmp.Or(os.Getenv("REDLOCK_TEST_IMAGE"), "redis:8.0"), "redlock-test:trixie"},
 		program: "redis-server", oldest: 8, newest: 8,
 	}
 	Valkey81 = Kind{
