@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/testcontainers/testcontainers-go"
@@ -20,17 +19,10 @@ type quiet struct{}
 // Printf drops the line.
 func (quiet) Printf(string, ...any) {}
 
-// homeMade is how the names of scripts/images.sh's images begin.
-const homeMade = "redlock-test:"
-
-// adapt prepares testcontainers-go for a machine that cannot pull images. Such a
-// machine cannot have the image of the reaper either, and it often looks like a
-// container itself, which makes testcontainers-go dial a gateway in place of the
-// loopback.
-func adapt(image string) {
-	if !strings.HasPrefix(image, homeMade) {
-		return
-	}
+// adapt turns off the reaper of testcontainers-go, which needs an image of its own. A container
+// ends with the tests anyway, see [shell]. On a machine that looks like a container itself,
+// testcontainers-go would also dial a gateway in place of the loopback.
+func adapt() {
 	for name, value := range map[string]string{
 		"TESTCONTAINERS_RYUK_DISABLED": "true",
 		"TESTCONTAINERS_HOST_OVERRIDE": "localhost",

@@ -60,7 +60,7 @@ func (k Kind) lookImage() (string, error) {
 	}
 	for _, image := range k.images {
 		if _, err := docker.ImageInspect(ctx, image); err == nil {
-			adapt(image)
+			adapt()
 			return image, nil
 		}
 	}
