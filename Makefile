@@ -40,7 +40,7 @@ test_modules = status=0; \
 	exit $$status
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
-.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
+.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis ubuntu postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
 .PHONY: bench bench-matrix bench-contention bench-shared bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
@@ -116,6 +116,12 @@ servers: redis ## Get every supported server: as an image, or else unpacked unde
 redis: ## Unpack Redis under .bin unless version 7 or newer is installed
 	@redis-server --version 2>/dev/null | grep -Eq ' v=([7-9]|[1-9][0-9])\.' || scripts/servers.sh redis-8.0 || \
 		{ echo "Install redis-server 7.0 or newer, or run make unit, which needs no server."; exit 1; }
+
+# The tests of the command as PID 1 need a user namespace, which Ubuntu forbids since 24.04.
+ubuntu: ## With sudo, install Redis on Ubuntu, and allow user namespaces until the next boot
+	sudo apt-get update -q
+	sudo apt-get install -y -q --no-install-recommends redis-server
+	sudo sysctl -e -w kernel.apparmor_restrict_unprivileged_userns=0
 
 postgresql: ## Unpack PostgreSQL under .bin unless it is installed
 	@command -v postgres >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || \

@@ -18,9 +18,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-latest, macos-latest]
+        os: [ubuntu-24.04, macos-26]
     runs-on: ${{ matrix.os }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -29,6 +29,7 @@ jobs:
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version: "1.26"
+          check-latest: true # govulncheck reports what the image's older patch release lacks
           cache-dependency-path: "**/go.sum"
 
       # Each step runs, so that one failure does not hide another.
@@ -41,7 +42,9 @@ jobs:
         if: ${{ !cancelled() }}
       - run: make cross
         if: ${{ !cancelled() }}
-      # The servers run in Docker, which macOS runners have not.
+      # The servers run in Docker, which macOS runners lack. Ubuntu's have it, and PostgreSQL.
+      - run: make ubuntu
+        if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make test-all
         if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make -k newest

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,6 +27,9 @@ func TestWorkflow_Steps(t *testing.T) {
 	}
 	if len(targets) == 0 {
 		t.Fatal("the workflow runs no make target")
+	}
+	if i := slices.Index(targets, "ubuntu"); i < 0 || i > slices.Index(targets, "test-all") {
+		t.Errorf("targets = %q, want ubuntu before test-all, which needs Redis and user namespaces", targets)
 	}
 	shell{t: t, dir: root}.run("make", append([]string{"-n"}, targets...)...)
 }
