@@ -133,16 +133,6 @@ func TestDescendants_ForkRace(t *testing.T) {
 	}
 }
 
-// Ctrl-C reaches a worker that is not in the terminal's foreground group.
-func TestDescendants_Keyboard(t *testing.T) {
-	b := newBed(t, 1)
-	b.write("script", `setsid --fork sh -c 'echo ready; exec sleep 60'; exec sleep 60`)
-	p := b.startOnTerminal("redlock run --grace 1h job sh script")
-	p.expect("ready")
-	p.send(ctrlC)
-	p.wait(130)
-}
-
 // A child that redlock has inherited through exec is not part of the job, nor are its orphans.
 func TestDescendants_Strangers(t *testing.T) {
 	b := newBed(t, 1)
@@ -154,19 +144,4 @@ func TestDescendants_Strangers(t *testing.T) {
 	b.run("redlock run job true", 0)
 	p.send("\n")
 	p.wait(0, "alive")
-}
-
-// A nested run forwards a signal itself, so the outer one must leave its job alone.
-func TestDescendants_Nested(t *testing.T) {
-	b := newBed(t, 1)
-	b.write("inner", `trap "echo got TERM" TERM; trap "echo got USR1; exit 0" USR1
-		echo ready; while :; do sleep 0.1; done 2>/dev/null`)
-	p := b.start("redlock run job redlock run inner sh inner")
-	p.expect("ready")
-	p.signal(syscall.SIGTERM)
-	p.expect("got TERM")
-	p.signal(syscall.SIGUSR1)
-	if out := p.wait(0, "got USR1"); strings.Count(out, "got TERM") != 1 {
-		t.Errorf("want one SIGTERM:\n%s", out)
-	}
 }

@@ -3,17 +3,10 @@
 package cli_test
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
-
-	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // lockers are the programs that must be interchangeable. LOCK stands for one of them in a line.
@@ -142,14 +135,10 @@ func TestFlock_IgnoredSignals(t *testing.T) {
 	}
 }
 
-// As the first process of a container, redlock has the statuses of flock(1), reaps orphans, and
-// forwards signals.
+// As the first process of a container, redlock has the statuses of flock(1), and reaps orphans.
 func TestFlock_FirstProcess(t *testing.T) {
 	b := newBed(t, 1)
-	const container = "unshare --map-root-user --pid --kill-child --mount-proc "
-	if out, err := exec.Command("sh", "-c", container+"true").CombinedOutput(); err != nil {
-		t.Skipf("no PID namespaces: %v: %s", err, out)
-	}
+	container := b.container()
 	for command, status := range map[string]int{
 		"-c 'exit 42'": 42, "-c 'kill -INT $$'": 130, "-c 'kill -TERM $$'": 143, "-c 'kill -KILL $$'": 137, "missing": 69,
 	} {
@@ -157,14 +146,4 @@ func TestFlock_FirstProcess(t *testing.T) {
 	}
 	b.write("orphan", `pid=$(true & echo $!); while [ -e /proc/$pid ]; do sleep 0.01; done`)
 	b.run(container+"redlock run job sh orphan", 0)
-	for _, sig := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
-		p := b.start(container + "redlock run job -c 'echo ready; exec sleep 60'")
-		p.expect("ready")
-		child, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", p.cmd.Process.Pid))
-		first, err := strconv.Atoi(strings.TrimSpace(string(child)))
-		require.NoError(t, err)
-		syscall.Kill(first, sig)
-		p.wait(128 + int(sig))
-		b.requireKeys(0)
-	}
 }

@@ -46,6 +46,9 @@ func TestRun_Leftovers(t *testing.T) {
 	if out := p.wait(3, "redlock: killed "); !strings.Contains(out, "sent SIGTERM to ") {
 		t.Errorf("SIGTERM was not reported:\n%s", out)
 	}
+	if strings.Contains(p.output, "job-witness") {
+		t.Errorf("a helper is named as part of the job:\n%s", p.output)
+	}
 	b.requireKeys(0)
 }
 

@@ -21,7 +21,6 @@ type group struct {
 
 	id       int // of the command and its process group
 	keeper   int
-	witness  *witness
 	link     *link
 	adopts   bool // the job's processes become children of this one if the keeper dies
 	terminal terminal
@@ -48,11 +47,9 @@ func startGroup(j Job, killTime time.Time) (*group, error) {
 	g.adopts = childless && adoptOrphans()
 	events := make(chan os.Signal, 16)
 	signal.Notify(events, syscall.SIGCHLD, syscall.SIGWINCH)
-	g.witness = startWitness()
 	var err error
 	g.keeper, g.link, err = startKeeper(j.Env)
 	if err != nil {
-		g.witness.close()
 		return nil, fmt.Errorf("start the keeper process: %w", err)
 	}
 	signal.Notify(events, syscall.SIGTSTP) // only now, so that the command inherits it if it is ignored
@@ -99,22 +96,16 @@ func (g *group) send(o order) { _ = g.link.Encode(o) }
 // signal sends sig to every process.
 func (g *group) signal(sig syscall.Signal) { g.send(order{Signal: sig}) }
 
-// forwardDelay returns how long after its arrival a signal may be forwarded.
-func (g *group) forwardDelay() time.Duration { return g.witness.delay() }
-
-// forward passes on a signal that this process has received, unless the job has received it too.
-// It has if the signal has also reached both helpers, and the job is still in the same service.
+// forward passes on a signal that this process has received, and the keeper too if it is echoed.
 func (g *group) forward(sig syscall.Signal, echoed bool) {
 	if sig == syscall.SIGINT {
 		g.interrupted.Store(true)
 	}
-	switch {
-	case g.witness.saw(sig) && echoed && inOwnCgroup(g.id):
-	case isStop(sig):
-		g.send(order{Signal: sig, Scope: askJob})
-	default:
-		g.send(order{Signal: sig, Scope: insideGroup})
+	o := order{Signal: sig, Scope: insideGroup, Echoed: echoed}
+	if isStop(sig) {
+		o.Scope = askJob
 	}
+	g.send(o)
 }
 
 // deferred names the processes for which a forwarded signal is deferred, or returns "".
@@ -151,7 +142,6 @@ func (g *group) close() {
 		_, _ = syscall.Wait4(g.keeper, nil, 0, nil)
 	}
 	_ = g.link.socket.Close()
-	g.witness.close()
 	g.terminal.close()
 }
 

@@ -100,5 +100,3 @@ func (g *group) close() {
 	}
 	_ = windows.CloseHandle(g.object)
 }
-
-func (*group) forwardDelay() time.Duration { return 0 }

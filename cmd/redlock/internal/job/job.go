@@ -25,8 +25,9 @@ var (
 
 const (
 	pollInterval = 100 * time.Millisecond
-	killTimeout  = 5 * time.Second // for SIGKILL to take effect
-	echoWindow   = time.Second     // within which this process and the keeper receive the same signal
+	killTimeout  = 5 * time.Second        // for SIGKILL to take effect
+	echoWindow   = time.Second            // within which this process and the keeper receive the same signal
+	forwardDelay = 150 * time.Millisecond // for a service manager to get from this process to the others
 )
 
 // A Job is a command that inherits the standard streams, together with the processes that it starts.
@@ -158,7 +159,7 @@ func (s *supervisor) receive(r receipt) {
 
 func (s *supervisor) forwardDue() {
 	for _, r := range s.receipts {
-		if sig := r.signal.(syscall.Signal); !r.forwarded && time.Since(r.at) >= s.group.forwardDelay() {
+		if sig := r.signal.(syscall.Signal); !r.forwarded && time.Since(r.at) >= forwardDelay {
 			r.forwarded = true
 			s.record(sig)
 			s.group.forward(sig, r.echoed)

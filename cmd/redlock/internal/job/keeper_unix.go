@@ -54,11 +54,12 @@ func startKeeper(env []string) (pid int, l *link, err error) {
 // A keeper is the parent of the command, and adopts its orphans. It can therefore find every process
 // of the job when the lock's holder has died, which closes the link, or has missed the deadline.
 type keeper struct {
-	link     *link
-	reports  chan report // not yet written to the link
-	tree     tree
-	deadline *time.Timer
-	killing  bool // SIGKILL is repeated until no process remains
+	link      *link
+	reports   chan report // not yet written to the link
+	tree      tree
+	deadline  *time.Timer
+	killing   bool                         // SIGKILL is repeated until no process remains
+	witnessed map[syscall.Signal]time.Time // when the witness last received each signal
 }
 
 func runKeeper(l *link) {
@@ -73,7 +74,7 @@ func runKeeper(l *link) {
 		return
 	}
 	k := keeper{
-		link: l, reports: make(chan report, 64),
+		link: l, reports: make(chan report, 64), witnessed: make(map[syscall.Signal]time.Time),
 		tree: tree{adopts: adoptOrphans()}, deadline: time.NewTimer(time.Until(start.Deadline)),
 	}
 	err := k.launch(start)
@@ -113,6 +114,10 @@ func (k *keeper) launch(start launch) (err error) {
 func (k *keeper) serve(signals, children <-chan os.Signal) {
 	orders := make(chan order)
 	go receive(k.link, orders)
+	seen := make(chan syscall.Signal)
+	if k.tree.adopts {
+		k.tree.witness = startWitness(seen)
+	}
 	ticker := time.NewTicker(pollInterval) // no signal announces the end of a process that is not a child
 	defer ticker.Stop()
 	var deferred string // as last reported
@@ -127,6 +132,8 @@ func (k *keeper) serve(signals, children <-chan os.Signal) {
 			k.obey(o)
 		case sig := <-signals: // as from "kill $PPID"
 			r.Received = sig.(syscall.Signal)
+		case sig := <-seen:
+			k.witnessed[sig] = time.Now()
 		case <-k.deadline.C:
 			r.Expired = !k.killing
 			k.killing = true
@@ -155,9 +162,11 @@ func (k *keeper) obey(o order) {
 		k.deadline.Reset(time.Until(o.Deadline))
 	case o.Signal == syscall.SIGKILL:
 		k.killing = true
+	case o.Echoed && time.Since(k.witnessed[o.Signal]) < echoWindow && inOneCgroup(): // the job has it already
 	default:
 		k.tree.signal(o.Signal, o.Scope)
 	}
+	delete(k.witnessed, o.Signal) // each counts once
 }
 
 // send queues a report. If the queue is full, the deadline still applies.

@@ -22,6 +22,7 @@ type launch struct {
 type order struct {
 	Signal   syscall.Signal
 	Scope    scope
+	Echoed   bool      // both this program and the keeper have received the signal
 	Deadline time.Time // when to kill the job
 }
 

@@ -75,7 +75,8 @@ func readProcess(pid int) (p process, ok bool) {
 	if nameStart < 0 || nameEnd < nameStart || len(fields) < 20 {
 		return p, false
 	}
-	p = process{pid: pid, name: stat[nameStart+1 : nameEnd], zombie: fields[0] == "Z"}
+	flags, _ := strconv.ParseUint(fields[6], 10, 64) // 4 is PF_EXITING
+	p = process{pid: pid, name: stat[nameStart+1 : nameEnd], zombie: fields[0] == "Z" || flags&4 != 0}
 	p.parent, _ = strconv.Atoi(fields[1])
 	p.group, _ = strconv.Atoi(fields[2])
 	p.started, _ = strconv.ParseUint(fields[19], 10, 64)
@@ -100,15 +101,20 @@ func (p process) signal(sig syscall.Signal) {
 	}
 }
 
+// childIDs returns the children of the main thread, which forks and adopts. The oldest comes first.
+func childIDs() []string {
+	if !procIsOurs() {
+		return nil
+	}
+	list, _ := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
+	return strings.Fields(string(list))
+}
+
 // killChildren kills the children of this process, and their groups if the job has created them.
 // Unlike a scan of /proc, it catches a process that keeps forking and exiting.
 func killChildren(commandGroup int) {
-	if !procIsOurs() {
-		return
-	}
 	ownSession, _ := unix.Getsid(0)
-	list, _ := os.ReadFile(fmt.Sprintf("/proc/self/task/%d/children", os.Getpid()))
-	for _, field := range slices.Backward(strings.Fields(string(list))) { // the youngest is the most likely to fork
+	for _, field := range slices.Backward(childIDs()) { // the youngest is the most likely to fork
 		pid, err := strconv.Atoi(field)
 		if err != nil {
 			continue

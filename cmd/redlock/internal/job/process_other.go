@@ -15,6 +15,8 @@ func descendants(int) (found []process, listed bool) { return nil, false }
 
 func nameKeeper() {}
 
+func childIDs() []string { return nil }
+
 func killChildren(int) {}
 
 func (p process) current() (now process, exists bool) { return p, false }

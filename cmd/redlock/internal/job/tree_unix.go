@@ -14,8 +14,9 @@ import (
 // A tree is the processes of a job, as seen from their ancestor. One goroutine both signals and
 // reaps them, so the ID of a child cannot be reused in between.
 type tree struct {
-	group  int  // the ID of the command, and of the process group that it leads
-	adopts bool // the job is all descendants of this process, rather than the group
+	group   int  // the ID of the command, and of the process group that it leads
+	adopts  bool // the job is all descendants of this process, rather than the group
+	witness int  // the ID of a child that is not part of the job, or 0
 
 	commandReaped bool
 	groupEnded    bool // its ID may belong to others now
@@ -91,12 +92,21 @@ func (t *tree) destroy() {
 // reap collects the state changes of all children. It returns those of the command, and whether the
 // job has ended.
 func (t *tree) reap() (states []syscall.WaitStatus, ended bool) {
-	childless := reapChildren(func(pid int, state syscall.WaitStatus) {
+	changed := func(pid int, state syscall.WaitStatus) {
 		if pid == t.group && !t.commandReaped {
 			states = append(states, state)
 			t.commandReaped = !state.Stopped()
+		} else if pid == t.witness && !state.Stopped() {
+			t.witness = 0
 		}
-	})
+	}
+	childless := reapChildren(changed)
+	if t.commandReaped && t.witness != 0 && len(childIDs()) <= 1 { // only the witness remains
+		_ = syscall.Kill(t.witness, syscall.SIGKILL)
+		_, _ = syscall.Wait4(t.witness, nil, 0, nil)
+		t.witness = 0
+		childless = reapChildren(changed)
+	}
 	if t.commandReaped && !t.groupEnded {
 		t.groupEnded = errors.Is(syscall.Kill(-t.group, 0), syscall.ESRCH)
 	}
@@ -123,8 +133,8 @@ type process struct {
 	pid, parent, group int
 	name               string
 	started            uint64 // tells it from a later process with the same ID
-	zombie             bool
-	nested             bool // it is a helper of another redlock, or belongs to its job
+	zombie             bool   // or about to be one
+	nested             bool   // it is a helper of another redlock, or belongs to its job
 }
 
 // describe names the running ones among processes for a message, or returns "".
@@ -132,7 +142,7 @@ func describe(processes []process) string {
 	const maxNames = 5
 	var names []string
 	for _, p := range processes {
-		if !p.zombie {
+		if !p.zombie && p.name != witnessName {
 			names = append(names, fmt.Sprintf("%q (pid %d)", p.name, p.pid))
 		}
 	}
