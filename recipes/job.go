@@ -73,14 +73,20 @@ type Job struct {
 }
 
 // Run runs the job for the current period, by this machine's clock. A call up to two seconds early, or a
-// tenth of the period if that is less, counts for the next one.
+// tenth of the period if that is less, counts for the next one, and waits until it begins.
 func (j Job) Run(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
 	if j.Period == 0 {
 		return false, invalid("Period", "expected a positive duration; without a period, use RunAt or RunKey")
 	}
-	return j.RunAt(ctx, time.Now().Add(min(j.Period/10, maxEarly)), fn, opts...)
+	start := time.Now().Add(min(j.Period/10, maxEarly)).Truncate(j.Period)
+	for time.Now().Before(start) { // by the wall clock, which can fall behind a timer
+		if !pause(ctx, time.Until(start)) {
+			return false, ctx.Err()
+		}
+	}
+	return j.RunAt(ctx, start, fn, opts...)
 }
 
 // RunAt runs the job for the time at which it was scheduled, or for the period that contains it if

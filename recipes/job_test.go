@@ -362,17 +362,35 @@ func TestJob_CustomRetention(t *testing.T) {
 	})
 }
 
-// Triggers that are alternately a little early and a little late each have their own run.
+// Triggers that are alternately a little early and a little late each have their own run, which never
+// starts before its period.
 func TestJob_EarlyTrigger(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		j := periodic(time.Minute, n.manager())
 		start := time.Now().Truncate(time.Minute)
 		for i := 1; i <= 8; i++ {
 			offset := []time.Duration{-10 * time.Millisecond, 10 * time.Millisecond, -time.Second, 57 * time.Second}[i%4]
-			faketime.Sleep(time.Until(start.Add(time.Duration(i)*time.Minute + offset)))
-			wantStart(t, true)(j.Run(t.Context(), work(0)))
-			wantStart(t, false)(j.RunAt(t.Context(), start.Add(time.Duration(i)*time.Minute), fail))
+			period := start.Add(time.Duration(i) * time.Minute)
+			faketime.Sleep(time.Until(period.Add(offset)))
+			wantStart(t, true)(j.Run(t.Context(), func(context.Context, *redlock.Lock) error {
+				due := max(offset, 0)
+				require.Between(t, "time into the period", time.Since(period), due, due+100*time.Millisecond)
+				return nil
+			}))
+			wantStart(t, false)(j.RunAt(t.Context(), period, fail))
 		}
+	})
+}
+
+// The context ends the wait of an early trigger, which leaves the run to a later one.
+func TestJob_EarlyCanceled(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		j := periodic(day, n.manager())
+		midnight := time.Now().Truncate(day).Add(day)
+		faketime.Sleep(time.Until(midnight) - 2*time.Second)
+		require.ErrorIs(t, errOf(j.Run(timeout(t, time.Second), fail)), context.DeadlineExceeded)
+		require.Equal(t, "time until the period", time.Until(midnight), time.Second)
+		wantStart(t, true)(j.Run(t.Context(), work(0)))
 	})
 }
 

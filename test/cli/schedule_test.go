@@ -181,7 +181,7 @@ func TestSchedule_DaylightSaving(t *testing.T) {
 	}
 }
 
-// A trigger just before a period belongs to that period.
+// A trigger just before a period belongs to that period, and waits for it.
 func TestSchedule_EarlyTrigger(t *testing.T) {
 	b := newBed(t, 1)
 	// A period of about an hour that starts in two seconds. Periods count from the year 1.
@@ -190,5 +190,8 @@ func TestSchedule_EarlyTrigger(t *testing.T) {
 	period := time.Hour + start.Sub(start.Truncate(time.Hour))/time.Duration(hours)
 	run := fmt.Sprintf("redlock run --every %v --skip-exit-code 9 ", period)
 	b.run(run+"job -- echo ran", 0, "ran")
+	if early := time.Until(start.Truncate(period)); early > 0 {
+		t.Errorf("the run has ended %v before its period", early)
+	}
 	b.run(fmt.Sprint(run, "--at ", start.Unix()+1, " job -- true"), 9)
 }
