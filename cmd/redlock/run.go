@@ -36,14 +36,13 @@ func (r *runner) run(ctx context.Context) error {
 	job.PrepareSignals()
 	// A mistyped command must not wait for the lock or use up a period. But flock(1) looks for the
 	// command only under the lock, whose previous holder may install it.
-	if r.flags.operands.dashed || r.flags.schedule.given() {
-		if err := job.Check(r.argv[0]); err != nil {
-			return withStatus(r.failureStatus(err), err)
+	if !r.flags.likeFlock() {
+		err := job.Check(r.argv[0])
+		if err == nil && r.flags.schedule.given() {
+			err = job.CheckShell(r.argv)
 		}
-	}
-	if r.flags.schedule.given() {
-		if missing, ok := errors.AsType[*job.ExecError](job.CheckShell(r.argv)); ok {
-			return withStatus(missing.ShellCode(), missing)
+		if err != nil {
+			return withStatus(r.failureStatus(err), err)
 		}
 	}
 	r.started = time.Now()
@@ -93,10 +92,10 @@ func (r *runner) execute(ctx context.Context, lock *redlock.Lock) error {
 func (r *runner) failureStatus(err error) int {
 	notExecuted, ok := errors.AsType[*job.ExecError](err)
 	switch {
-	case ok && r.flags.operands.dashed:
+	case ok && !r.flags.likeFlock():
 		return notExecuted.ShellCode()
 	case ok:
-		return statusUnavailable // as flock(1) has it
+		return statusUnavailable
 	case errors.Is(err, job.ErrTerminated):
 		return statusLost
 	}

@@ -20,7 +20,7 @@ The exit status is that of COMMAND, or:
   64   invalid usage                78   invalid configuration
   69   no quorum                    126  COMMAND is not executable
   71   operating system error       127  COMMAND was not found
-Without "--" before COMMAND, 69 replaces 126 and 127, as in flock(1).`
+Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).`
 
 const defaultGrace = 30 * time.Second
 
@@ -91,6 +91,9 @@ func (f *runFlags) validate(cmd *cobra.Command, args []string) (err error) {
 	}
 	return cmp.Or(f.schedule.validate(cmd.Flags()), f.flock.validate())
 }
+
+// likeFlock reports whether a command that cannot be executed is treated as in flock(1).
+func (f *runFlags) likeFlock() bool { return !f.operands.dashed && !f.schedule.given() }
 
 // lockOptions returns opts and the options that apply to every attempt.
 func (f *runFlags) lockOptions(opts ...redlock.LockOption) []redlock.LockOption {

@@ -164,7 +164,7 @@ func TestRun_Arguments(t *testing.T) {
 	b.run("redlock run job -n -c 'exit 3'", 3)
 	b.run("redlock run job --help -- false", 0, "Usage:")
 	b.run("redlock run -V", 0, "redlock version")
-	b.run("redlock run --once 1h once no-such-program", 69)
+	b.run("redlock run --once 1h once no-such-program", 127)
 	b.run("redlock run --once 1h once echo ran", 0, "ran")
 	for args, message := range map[string]string{
 		"-xu job true": "redlock unlock", "-n 9": "file descriptor",

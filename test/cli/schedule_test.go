@@ -37,7 +37,7 @@ func TestSchedule_Identity(t *testing.T) {
 		b.run("redlock run --skip-exit-code 9 "+flags[0]+" "+name+" -- true", 9)
 	}
 	b.run("redlock run --id next key -- no-such-program", 127)
-	b.run("redlock run --id next key no-such-program", 69)
+	b.run("redlock run --id next key no-such-program", 127)
 	b.run("redlock run --id next key -- sh -c 'exit 7'", 7)
 	b.run("redlock run --id next key -- sh -c 'exit 7'", 0)
 	b.run("redlock unlock --yes key:run:next", 0)
@@ -130,7 +130,8 @@ func TestSchedule_NotStarted(t *testing.T) {
 	} {
 		b.write("program", broken.text)
 		for _, flags := range []string{"--every 3650d", "--once 1h"} {
-			run := fmt.Sprintf("redlock run %s job%d -- ", flags, i)
+			run := fmt.Sprintf("redlock run %s job%d ", flags, i)
+			b.run(run+"-- ./program", broken.status, "failed to execute")
 			b.run(run+"./program", broken.status, "failed to execute")
 			b.run(run+"echo ran", 0, "ran")
 		}
