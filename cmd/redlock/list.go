@@ -2,10 +2,12 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +33,9 @@ func newListCommand(source *configSource) *cobra.Command {
 				list = m.ListAll
 			}
 			listing, err := list(cmd.Context(), cmp.Or(args...))
+			if *marks && listing.Skipped > 0 {
+				err = cmp.Or(err, addGocronMarks(cmd.Context(), m, cmp.Or(args...), &listing))
+			}
 			if err != nil && len(listing.Failed) == 0 {
 				return managerError(err)
 			}
@@ -47,6 +52,24 @@ func newListCommand(source *configSource) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+const gocronMarkPrefix = "gocron:started:"
+
+// addGocronMarks adds the marks of gocronredlock, which List may skip because their tokens are caller-chosen.
+func addGocronMarks(ctx context.Context, m *redlock.Manager, prefix string, l *redlock.Listing) error {
+	if !strings.HasPrefix(gocronMarkPrefix, prefix) && !strings.HasPrefix(prefix, gocronMarkPrefix) {
+		return nil
+	}
+	marks, err := m.ListAll(ctx, max(prefix, gocronMarkPrefix)) // the longer one
+	byName := func(a, b redlock.ListedLock) int { return cmp.Compare(a.Resource, b.Resource) }
+	for _, mark := range marks.Locks {
+		if i, listed := slices.BinarySearchFunc(l.Locks, mark, byName); !listed {
+			l.Locks = slices.Insert(l.Locks, i, mark)
+			l.Skipped = max(l.Skipped-1, 0)
+		}
+	}
+	return err
 }
 
 // A listView is the printable form of a [redlock.Listing].
@@ -105,11 +128,12 @@ func newListView(listing redlock.Listing, nodes int, showMarks bool) listView {
 }
 
 // hasMarkName matches the marks that have no note: those of earlier versions for a time, and those of gocronredlock.
-var hasMarkName = regexp.MustCompile(`:run:\d{4}-\d\d-\d\dT[\d:.]+Z(/\S+s)?$|^gocron:started:`).MatchString
+var hasMarkName = regexp.MustCompile(`:run:\d{4}-\d\d-\d\dT[\d:.]+Z(/\S+s)?$|^` + gocronMarkPrefix).MatchString
 
-// isMark reports whether l only records that a scheduled run has started.
+// isMark reports whether l only records that a scheduled run has started. Any lock can have the note of a mark.
 func isMark(l redlock.ListedLock) bool {
-	return strings.HasSuffix(l.Owner, " ("+recipes.MarkNote+")") || hasMarkName(l.Resource)
+	namedByRecipe := strings.Contains(l.Resource, ":run:") || strings.HasSuffix(l.Resource, ":period")
+	return namedByRecipe && strings.HasSuffix(l.Owner, " ("+recipes.MarkNote+")") || hasMarkName(l.Resource)
 }
 
 func (v listView) writeText(w io.Writer) {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // List shows holders, says what it has left out or could not read, and prints no value.
@@ -37,7 +39,7 @@ func TestList_Holders(t *testing.T) {
 	b.run("redlock list a b", 64)
 }
 
-// Marks neither look like locks nor bury them. A lock with a similar name is no mark.
+// Marks neither look like locks nor bury them. A lock with a similar name or note is no mark.
 func TestList_Marks(t *testing.T) {
 	b := newBed(t, 3)
 	for _, flags := range []string{"--every 1m", "--id 1", "--once 1h"} {
@@ -47,12 +49,36 @@ func TestList_Marks(t *testing.T) {
 		s.Client.Set(t.Context(), "backup:run:2026-01-31T02:00:00Z/1m0s", strings.Repeat("0", 32)+"@host:1", time.Hour)
 	}
 	b.start(`redlock run ci:run:7 -- sh -c 'echo ready; read line'`).expect("ready")
-	if text := b.run("redlock list", 0, "ci:run:7", "held", "not shown: 4", "--marks"); strings.Contains(text, "backup") {
+	b.write("noted.json", fmt.Sprintf(`{"nodes": %q, "owner": "web (mark)"}`, b.nodes))
+	b.start(`redlock run --config noted.json gc -- sh -c 'echo ready; read line'`).expect("ready")
+	text := b.run("redlock list", 0, "ci:run:7", "held", "gc", "held", "web (mark)", "not shown: 4", "--marks")
+	if strings.Contains(text, "backup") {
 		t.Errorf("a mark is listed:\n%s", text)
 	}
 	b.run("redlock list --json", 0, `"hidden_marks": 4`)
 	if text := b.run("redlock list --marks backup", 0, "backup:period", "mark"); strings.Contains(text, "held") {
 		t.Errorf("a mark looks like a lock:\n%s", text)
+	}
+}
+
+// --marks lists the marks of gocronredlock once and in order, although their tokens look like other strings.
+func TestList_GocronMarks(t *testing.T) {
+	b := newBed(t, 1)
+	b.run("redlock run --id 1 job -- true", 0)
+	for key, value := range map[string]string{
+		"gocron:started:a": "gocron instance 1 1 random", "gocron:started:b": strings.Repeat("0", 32) + "@host:1",
+		"gocron:cache": "value",
+	} {
+		b.servers[0].Client.Set(t.Context(), key, value, time.Hour)
+	}
+	for prefix, want := range map[string][]string{
+		"":                 {"gocron:started:a", "gocron:started:b", "job:run:1", "not shown: 1"},
+		"gocron":           {"gocron:started:a", "gocron:started:b", "not shown: 1"},
+		"gocron:started:a": {"gocron:started:a"},
+		"gocron:c":         {"not shown: 1"},
+	} {
+		text := b.run("redlock list --marks "+prefix, 0, want...)
+		require.Equal(t, "lines below the heading of\n"+text, strings.Count(text, "\n")-1, len(want))
 	}
 }
 
