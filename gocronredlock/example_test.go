@@ -30,9 +30,10 @@ func Example_withoutAdapter() {
 	}
 
 	hourly := recipes.Job{Manager: m, Name: "report", Period: time.Hour}
-	task := gocron.NewTask(func(ctx context.Context) error {
-		_, err := hourly.Run(ctx, writeReport)
-		return err
+	task := gocron.NewTask(func(ctx context.Context) {
+		if _, err := hourly.Run(ctx, writeReport); err != nil {
+			fmt.Println(err) // gocron would discard it
+		}
 	})
 	if _, err := s.NewJob(gocron.CronJob("0 * * * *", false), task); err != nil {
 		fmt.Println(err)
