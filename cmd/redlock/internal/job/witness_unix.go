@@ -27,7 +27,8 @@ func startWitness(seen chan<- syscall.Signal) (pid int) {
 	for _, sig := range Signals() {
 		fmt.Fprintf(&script, "trap 'echo %d; again=1' %[1]d; ", sig)
 	}
-	fmt.Fprintf(&script, `printf %s >/proc/self/comm; while again=; read x; [ "$again" ]; do :; done`, witnessName)
+	fmt.Fprintf(&script, "printf %s >/proc/self/comm || exit; ", witnessName) // the name keeps it out of the job
+	script.WriteString(`while again=; read x; [ "$again" ]; do :; done`)
 	shell := &exec.Cmd{Path: "/bin/sh", Args: []string{"sh", "-c", script.String()}, Env: []string{}}
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	input, inputErr := shell.StdinPipe() // the shell exits at its end, so it cannot outlive this process
