@@ -143,12 +143,7 @@ func TestStop_Ways(t *testing.T) {
 			if c.container {
 				pid = children(pid)[0]
 			}
-			require.Eventually(t, func() error {
-				if len(named(pid, "job-witness")) != len(named(pid, "job-keeper")) {
-					return errors.New("a witness is not ready")
-				}
-				return nil
-			})
+			awaitWitnesses(t, pid)
 			holder := named(pid, "redlock")[0]
 
 			want := []string{"attached got TERM", "detached got TERM"}
@@ -186,4 +181,30 @@ func TestStop_Ways(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A sender that kills each parent before it lists the children misses the orphans. They get SIGTERM before SIGKILL.
+func TestStop_MissedWorker(t *testing.T) {
+	b := newBed(t, 1)
+	b.write("worker", `trap "echo got TERM; exit" TERM; echo ready; while :; do sleep 0.05; done 2>/dev/null`)
+	p := b.start("redlock run --grace 1s job sh -c 'sh worker missed; :'")
+	p.expect("ready")
+	pid := p.cmd.Process.Pid
+	awaitWitnesses(t, pid)
+	for _, target := range allBut("missed")(pid) {
+		syscall.Kill(target, syscall.SIGTERM)
+	}
+	p.expect("got TERM")
+	p.wait(143)
+}
+
+// awaitWitnesses waits until each keeper in the family of pid has its witness.
+func awaitWitnesses(t *testing.T, pid int) {
+	t.Helper()
+	require.Eventually(t, func() error {
+		if len(named(pid, "job-witness")) != len(named(pid, "job-keeper")) {
+			return errors.New("a witness is not ready")
+		}
+		return nil
+	})
 }

@@ -28,6 +28,7 @@ type group struct {
 
 	interrupted    atomic.Bool // SIGINT was forwarded
 	deadlineMissed atomic.Bool
+	termWithheld   atomic.Bool
 	deferredNames  atomic.Value // a string
 	closing        chan struct{}
 	monitoring     sync.WaitGroup
@@ -126,6 +127,9 @@ func (g *group) killAt(t time.Time) { g.send(order{Deadline: wallClock(t)}) }
 // expired reports whether the keeper has killed the job at the time set by killAt.
 func (g *group) expired() bool { return g.deadlineMissed.Load() }
 
+// withheld reports whether the keeper has left out a forwarded SIGTERM since the last call.
+func (g *group) withheld() bool { return g.termWithheld.Swap(false) }
+
 // describe names the running processes for a message.
 func (g *group) describe() string {
 	members, _ := descendants(g.keeper)
@@ -222,6 +226,9 @@ func (g *group) apply(r report) {
 		}
 	}
 	g.deferredNames.Store(r.Deferred)
+	if r.Withheld {
+		g.termWithheld.Store(true)
+	}
 	if r.Expired {
 		g.deadlineMissed.Store(true)
 	}

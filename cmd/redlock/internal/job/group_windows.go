@@ -92,6 +92,8 @@ func (*group) killAt(time.Time) {}
 
 func (*group) expired() bool { return false }
 
+func (*group) withheld() bool { return false }
+
 func (*group) describe() string { return "the remaining processes" }
 
 func (g *group) close() {

@@ -226,10 +226,13 @@ func (s *supervisor) enforce() {
 }
 
 // limitRemaining applies the grace period to the processes that have outlived the command, and
-// reports whether to keep waiting for them. It never repeats SIGTERM, because many programs take
-// a second one as an order to abort their shutdown.
+// reports whether to keep waiting for them. It never repeats its own SIGTERM, because many programs
+// take a second one as an order to abort their shutdown.
 func (s *supervisor) limitRemaining() bool {
 	const noticeDelay = time.Second
+	if s.group.withheld() { // the sender may have missed a process, which must get SIGTERM before SIGKILL
+		s.termAt = time.Time{}
+	}
 	grace := s.job.Grace
 	waited := min(time.Since(s.exitedAt), time.Since(s.termAt))
 	switch {

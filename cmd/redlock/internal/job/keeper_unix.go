@@ -129,7 +129,7 @@ func (k *keeper) serve(signals, children <-chan os.Signal) {
 				k.abandon()
 				return
 			}
-			k.obey(o)
+			r.Withheld = !k.obey(o) && o.Signal == syscall.SIGTERM
 		case sig := <-signals: // as from "kill $PPID"
 			r.Received = sig.(syscall.Signal)
 		case sig := <-seen:
@@ -146,7 +146,7 @@ func (k *keeper) serve(signals, children <-chan os.Signal) {
 		r.States, r.Ended = k.tree.reap()
 		k.tree.stopOrphans()
 		r.Deferred = k.tree.describeDeferred()
-		if r.Received != 0 || len(r.States) > 0 || r.Expired || r.Ended || r.Deferred != deferred {
+		if r.Received != 0 || len(r.States) > 0 || r.Withheld || r.Expired || r.Ended || r.Deferred != deferred {
 			deferred = r.Deferred
 			k.send(r)
 		}
@@ -156,17 +156,20 @@ func (k *keeper) serve(signals, children <-chan os.Signal) {
 	}
 }
 
-func (k *keeper) obey(o order) {
+// obey carries out an order, and reports false if it is for a signal that the job has already.
+func (k *keeper) obey(o order) bool {
+	defer delete(k.witnessed, o.Signal) // each counts once
 	switch {
 	case !o.Deadline.IsZero():
 		k.deadline.Reset(time.Until(o.Deadline))
 	case o.Signal == syscall.SIGKILL:
 		k.killing = true
-	case o.Echoed && time.Since(k.witnessed[o.Signal]) < echoWindow && inOneCgroup(): // the job has it already
+	case o.Echoed && time.Since(k.witnessed[o.Signal]) < echoWindow && inOneCgroup():
+		return false
 	default:
 		k.tree.signal(o.Signal, o.Scope)
 	}
-	delete(k.witnessed, o.Signal) // each counts once
+	return true
 }
 
 // send queues a report. If the queue is full, the deadline still applies.

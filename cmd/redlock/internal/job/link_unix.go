@@ -48,6 +48,7 @@ type report struct {
 	Received syscall.Signal       // a signal that was sent to the keeper, or 0
 	States   []syscall.WaitStatus // of the command
 	Deferred string               // names the processes that have a deferredStop
+	Withheld bool                 // SIGTERM was not forwarded, because the job seemed to have it
 	Expired  bool                 // the job was killed because the deadline passed
 	Ended    bool                 // no process remains, and no report follows
 }
