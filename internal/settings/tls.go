@@ -76,10 +76,14 @@ func rereadPair(
 	}
 }
 
-// absolute returns a name that stays valid when the process changes its directory.
+// absolute returns a name that stays valid when the process changes its directory. Unlike [filepath.Abs], it
+// keeps "..", which may follow a symbolic link.
 func absolute(filename string) string {
-	name, _ := filepath.Abs(filename)
-	return cmp.Or(name, filename)
+	dir, err := os.Getwd()
+	if err != nil || filepath.IsAbs(filename) {
+		return filename
+	}
+	return dir + string(filepath.Separator) + filename
 }
 
 // readPair reads the client's certificate and key.
