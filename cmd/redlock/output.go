@@ -16,7 +16,7 @@ import (
 )
 
 // credentials matches the secrets of a URI. Usage errors quote misplaced arguments.
-var credentials = regexp.MustCompile(`(://)\S*(@)|(password=)[^\s"]+`)
+var credentials = regexp.MustCompile(`(://:?)\S*(@)|(password=)[^\s"]+`)
 
 // withoutGoNames replaces the names in errors of the library and of pflag that mean nothing outside Go.
 var withoutGoNames = strings.NewReplacer(

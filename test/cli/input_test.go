@@ -40,6 +40,13 @@ func TestInput_Usage(t *testing.T) {
 	}
 }
 
+// The URI that is shown for a .NET connection string keeps the colon, without which the password would be a user name.
+func TestInput_ConnectionString(t *testing.T) {
+	b := newBed(t, 1)
+	b.nodes = "localhost:6380,password=" + password + ",ssl=True"
+	b.run("redlock list", 78, "write rediss://:***@localhost:6380")
+}
+
 // A bad configuration has status 78, and falls back neither to localhost nor to the environment.
 func TestInput_InvalidConfig(t *testing.T) {
 	b := newBed(t, 1)
