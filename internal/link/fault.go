@@ -40,6 +40,14 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 	{"tls: ", "tls", "failed the TLS handshake"},
 }
 
+const skipVerify = "?skip_verify=true, which turns verification off)"
+
+// remedies follow the known faults of these settings. Some providers offer only a self-signed certificate.
+var remedies = map[string]string{
+	"ssl_ca_certs":    " (add ?ssl_ca_certs=FILE with the provider's CA, or if it has none, " + skipVerify,
+	"tls_server_name": " (add ?tls_server_name=NAME, or for a self-signed certificate, " + skipVerify,
+}
+
 // ErrNoConnection is the cause of a timeout that ended before the server had replied to a handshake.
 var ErrNoConnection = errors.New("no connection")
 
@@ -59,10 +67,7 @@ func (cfg *Config) Explain(err error) error {
 	for _, known := range knownFaults {
 		if !IsDialError(err) && regexp.MustCompile(known.pattern).MatchString(err.Error()) {
 			detail := strings.TrimPrefix(Sanitize(err).Error(), errTLSHandshake.Error()+": ")
-			if known.setting == "ssl_ca_certs" || known.setting == "tls_server_name" {
-				detail += " (if the provider publishes no CA for it, skip_verify=true connects without verification)"
-			}
-			return &Fault{known.setting, known.problem + ": " + detail}
+			return &Fault{known.setting, known.problem + ": " + detail + remedies[known.setting]}
 		}
 	}
 	return fmt.Errorf("connect: %w%s", Sanitize(err), cfg.hint(err))

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"cmp"
 	"regexp"
 	"strings"
 	"unicode"
@@ -67,10 +66,18 @@ func explainTyping(address string) string {
 // explainConnectionString shows the URI for a connection string of StackExchange.Redis, which Azure hands out.
 // It returns "" for any other text.
 func explainConnectionString(text string) string {
+	hasUserinfo := strings.Contains(text, "@") // then the match may be part of a password
+	if !hasUserinfo {
+		text = strings.TrimPrefix(strings.TrimPrefix(text, "rediss://"), "redis://")
+	}
 	match := connectionString.FindStringSubmatch(text)
 	if match == nil {
 		return ""
 	}
-	return "a .NET connection string is not an address; write rediss://:PASSWORD@" + cmp.Or(match[1], "HOST:PORT") +
+	address := match[1]
+	if address == "" || hasUserinfo {
+		address = "HOST:PORT"
+	}
+	return "a .NET connection string is not an address; write rediss://:PASSWORD@" + address +
 		", or redis:// for a server without TLS"
 }

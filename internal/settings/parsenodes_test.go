@@ -48,6 +48,7 @@ func TestParseNodes_Forms(t *testing.T) {
 		"a:6379 unix:/b unix:/c d:6379": "redis://a,/b,unix:///c,rediss://d",
 		"d:6379 sentinel:m unix:/b":     "redis://:x,y@d,redis://a,b:1?master=m\tunix:/b",
 		"sentinel:m c:6379":             "redis://a, b:1 , c:2?master=m, redis://c",
+		"e:6379":                        "redis://u:1,ssl=x@e",
 		"a:6379 b:7":                    `"redis://a, redis://b:7"`,
 		"a:6379 b:7 c:6379":             `["redis://a", ["b", 7], {"host": "c"}]`,
 		"[::1]:6379 a:6379":             "[::1]:6379,a",
@@ -61,14 +62,15 @@ func TestParseNodes_Forms(t *testing.T) {
 // An error names the cause of a common mistake without quoting the input.
 func TestParseNodes_ErrorCause(t *testing.T) {
 	for input, cause := range map[string]string{
-		"REDIS_URL=redis://:s3cret@h":   "remove the variable name",
-		"s3cret=redis://h":              "remove the variable name",
-		`["redis://:s3cret@h"`:          "missing bracket or quote",
-		"s3cret://h":                    "unsupported URI scheme",
-		"redis://u:s3cret:1":            "misplaced colon",
-		"redis://$s3cret":               "only letters",
-		`{"host": "h:s3cret"}`:          "port must be a number",
-		`{"host": "redis://:s3cret@h"}`: "URI is not allowed",
+		"REDIS_URL=redis://:s3cret@h":          "remove the variable name",
+		"s3cret=redis://h":                     "remove the variable name",
+		`["redis://:s3cret@h"`:                 "missing bracket or quote",
+		"redis-cli --tls -u redis://:s3cret@h": "rediss://",
+		"s3cret://h":                           "unsupported URI scheme",
+		"redis://u:s3cret:1":                   "misplaced colon",
+		"redis://$s3cret":                      "only letters",
+		`{"host": "h:s3cret"}`:                 "port must be a number",
+		`{"host": "redis://:s3cret@h"}`:        "URI is not allowed",
 	} {
 		_, err := ParseNodes(input)
 		if err == nil || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "s3cret") {
@@ -86,10 +88,12 @@ func TestParseNodes_ConnectionString(t *testing.T) {
 	}{
 		{azure, "a.example.net:6380"},
 		{`"` + azure + `"`, "a.example.net:6380"},
+		{"rediss://" + azure, "a.example.net:6380"},
 		{[]string{"b:1", azure}, "a.example.net:6380"},
 		{map[string]any{"host": azure}, "a.example.net:6380"},
 		{"a:10000, abortConnect=false, ssl=true, Password=s3cret", "a:10000"},
-		{"a:1,password=s3cret@b", "a:1"},
+		{"a:1,password=s3cret@b", "HOST:PORT"},
+		{"s3cret:1,user=x@b", "HOST:PORT"},
 		{"a,user=u,password=s3cret", "HOST:PORT"},
 		{"password=s3cret,a:1", "HOST:PORT"},
 		{"redis://b " + azure, "HOST:PORT"},

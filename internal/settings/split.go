@@ -108,6 +108,9 @@ func checkWords(text string) error {
 		if slices.ContainsFunc(words, startsComment) {
 			return errorf("nodes", "comments and code fences are not allowed; list only the addresses")
 		}
+		if slices.Contains(words, "--tls") {
+			return errorf("nodes", msgNotAddress+", with rediss:// in place of --tls")
+		}
 		for i := 1; i < len(words); i++ {
 			if cause := explainSpace(words[i-1], words[i]); cause != "" {
 				return errorf("nodes", "%s", cause)
