@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
@@ -128,6 +129,26 @@ func TestPool_Demoted(t *testing.T) {
 		require.Between(t, "new connections in 5s", a.dials.Load()-before, 0, 20)
 		r.net.Redirect(nodeAddress(0), r.nodes[1])
 		requireLockSoon(r, a.Manager)
+	})
+}
+
+// After a failover, the pool has a good connection on top of those that the old master has closed. Over TLS,
+// go-redis does not notice that they are closed. Concurrent calls reach them, and must succeed all the same.
+func TestPool_ClosedBelowGood(t *testing.T) {
+	t.Parallel()
+	bubble(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
+		a := newApplication(r, redis.Options{PoolSize: 20, PipelinePoolSize: -1})
+		fillPool(r, a.client, 10)
+		r.net.Redirect(nodeAddress(0), r.nodes[1])
+		fillPool(r, a.client, 11)
+		r.nodes[0].KillClients()
+
+		var callers errgroup.Group
+		for i := range 50 {
+			faketime.Sleep(rtt / 4)
+			callers.Go(func() error { return a.Do(t.Context(), fmt.Sprint("job", i), noWork, redlock.WithAttempts(1)) })
+		}
+		require.NoError(t, callers.Wait())
 	})
 }
 

@@ -55,11 +55,11 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 	return nil
 }
 
-// sweep probes the idle connections until one is good. One that the server has closed fails at once. After any
-// other failure, the rest are probed together.
+// sweep probes the idle connections until as many as a shard uses are good. One that the server has closed fails
+// at once. After any other failure, the rest are probed together.
 func (p pool) sweep(ctx context.Context, timeout time.Duration) {
 	for range p.idle() {
-		switch err := p.probe(ctx, 1, timeout, p.masterProbe()); {
+		switch err := p.probe(ctx, min(p.idle(), maxPipelines), timeout, p.masterProbe()); {
 		case err == nil:
 			return
 		case errors.Is(err, errWritable): // go-redis discards only broken connections: QUIT breaks them, and PING shows it
