@@ -22,7 +22,7 @@ func (n *Node) answer(s *session, peer *server.Peer, name string, args []string)
 	case "HELLO":
 		n.hello(s, peer, args)
 	case "INFO":
-		peer.WriteBulk(n.info())
+		peer.WriteBulk(n.info(args))
 	case "ROLE":
 		if n.role == "master" {
 			peer.WriteRaw("*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n")
@@ -43,17 +43,22 @@ func (n *Node) answer(s *session, peer *server.Peer, name string, args []string)
 	return true
 }
 
-func (n *Node) info() string {
-	return fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:%s\r\nrun_id:%s\r\n"+
-		"\r\n# Replication\r\nrole:%s\r\nmaster_replid2:%s\r\n", version, n.mode, n.runID, n.role, n.replID)
+// info returns the reply to INFO, which has only the requested section.
+func (n *Node) info(args []string) string {
+	server := fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:%s\r\nrun_id:%s\r\n", version, n.mode, n.runID)
+	replication := fmt.Sprintf("# Replication\r\nrole:%s\r\nmaster_replid2:%s\r\n", n.role, n.replID)
+	if len(args) == 0 {
+		return server + "\r\n" + replication
+	}
+	return map[string]string{"server": server, "replication": replication}[strings.ToLower(args[0])]
 }
 
 // tells answers a command of a script that asks for what miniredis does not know; nil:
 // it is another one.
-func (n *Node) tells(name string) any {
+func (n *Node) tells(name string, args []string) any {
 	switch name {
 	case "INFO":
-		return n.info()
+		return n.info(args)
 	case "TIME":
 		now := n.clock.now()
 		return []any{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)}

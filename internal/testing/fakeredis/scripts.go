@@ -176,7 +176,7 @@ func (in *interpreter) call(protected bool) int {
 	for i := range args {
 		args[i] = in.ToString(i + 1)
 	}
-	if value := in.n.tells(args[0]); value != nil && in.n.acl.denial(args[0], args[1:]) == "" {
+	if value := in.n.tells(args[0], args[1:]); value != nil && in.n.acl.denial(args[0], args[1:]) == "" {
 		in.Push(in.value(value))
 		return 1
 	}
