@@ -84,11 +84,15 @@ func (c *caller) record(err error) {
 
 // keep uses locks for the time of the caller's role, or until ctx is done.
 func (c *caller) keep(ctx context.Context, locks ...*redlock.Lock) {
+	d := c.vary(c.hold)
+	if len(c.holds) == 0 && c.hold != forever { // all callers start together, and must not go on in waves
+		d = time.Duration(c.random.Int64N(int64(d) + 1))
+	}
 	c.holding = nil
 	for _, lock := range locks {
 		defer c.end(c.begin(lock))
 	}
-	sleep(ctx, c.vary(c.hold))
+	sleep(ctx, d)
 }
 
 // begin records that the caller has acquired a lock, and which other locks that conflicts with.
