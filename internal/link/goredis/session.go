@@ -58,14 +58,14 @@ func (t *Transport) serve(s *session) {
 	defer ticker.Stop()
 	for ticks := 1; ; ticks++ {
 		t.route.Load().findGaps(s.ctx)
-		t.subscriptions.follow(s)
+		subscribed := t.subscriptions.follow(s)
 		select {
 		case <-ticker.C:
 			t.handler.Tick()
 			t.masterCheck.repeatFailed(t)
 			t.tickShards(s)
 			if ticks%int(heartbeatInterval/link.Tick) == 0 {
-				t.heartbeat(s)
+				t.heartbeat(s, subscribed)
 			}
 		case <-s.recovered:
 			t.handler.Up()
@@ -108,10 +108,12 @@ func (t *Transport) pipelineTimeout(handshake time.Duration) time.Duration {
 
 const heartbeatInterval = time.Second
 
-// heartbeat ends the session if the server has restarted, provided that the owner needs to know.
-func (t *Transport) heartbeat(s *session) {
+// heartbeat ends the session if the pool now leads to another server. It asks only if the owner needs to know, or
+// if there are subscriptions, which would stay on the old server.
+func (t *Transport) heartbeat(s *session, subscribed bool) {
 	identifiable := s.server.RunID != "" && !s.server.IsCluster()
-	if !identifiable || t.cfg.Watchful == nil || !t.cfg.Watchful() {
+	needed := subscribed || t.cfg.Watchful != nil && t.cfg.Watchful()
+	if !identifiable || !needed {
 		return
 	}
 	t.mu.Lock()

@@ -64,8 +64,8 @@ func (s *shardSubscriptions) unsubscribe(channels []string) {
 	}
 }
 
-// follow moves the subscriptions whose session or master has changed.
-func (s *shardSubscriptions) follow(session *session) {
+// follow moves the subscriptions whose session or master has changed, and reports whether there are any.
+func (s *shardSubscriptions) follow(session *session) (subscribed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.session = session
@@ -75,6 +75,7 @@ func (s *shardSubscriptions) follow(session *session) {
 			delete(s.subscribers, id)
 		}
 	}
+	return len(s.channels) > 0
 }
 
 // placeLocked moves channels to their subscribers, with one call for each.

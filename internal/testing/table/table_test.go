@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 // pinned are always in the selection. Each shows a fault that needs more than a pair of entries.
 var pinned = []string{
 	"do/one-manager/server/client/documented-acl/short-restart",
+	"do/three-managers/sentinel/client/documented-acl/demotion",
 	"trylock/one-manager/cluster/address/documented-acl/short-restart",
 	"trylock/one-manager/failover-address/client/documented-acl/writable-demotion",
 	"extend/three-managers/quorum/address/documented-acl/hang",
