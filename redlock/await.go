@@ -80,7 +80,7 @@ func (r *round) timeOut(after time.Duration) tally {
 		failures[i] = &node.Result{Vote: node.Failed, Err: n.TimeoutError(after), Unreachable: true}
 	}
 	r.mu.Lock()
-	r.timedOut = true
+	r.tally.timedOut = true
 	for i, failure := range failures {
 		if answering[i] && r.slots[i].counted == nil {
 			r.tally.premature = true
@@ -89,12 +89,6 @@ func (r *round) timeOut(after time.Duration) tally {
 	}
 	r.unlockAndSignal()
 	return r.count()
-}
-
-func (r *round) hasTimedOut() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.timedOut
 }
 
 // alarmTime is the longest time until an alarm rings. Most rounds are decided sooner.

@@ -124,12 +124,12 @@ func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 			r = first
 		}
 		err := m.conclude(ctx, c, r)
-		mayStillWin := allowsRepair(c.lock, r.count()) || cutShort && r.count().divided() && r.hasTimedOut()
+		mayStillWin := allowsRepair(c.lock, r.count()) || cutShort && r.count().divided() && r.count().timedOut
 		outOfTime := backoff > minRoundTrip && time.Now().After(deadline) // the first repair always gets its round
 		if err == nil || !mayStillWin || !c.lock.Valid() || outOfTime {
 			return err
 		}
-		if r.hasTimedOut() { // the silent nodes have had their time
+		if r.count().timedOut { // the silent nodes have had their time
 			timeout.deciding = 0
 		}
 		// A contender's failing attempt may occupy a node for a moment.

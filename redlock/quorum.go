@@ -85,6 +85,7 @@ func majority(total int) int { return total/2 + 1 }
 type tally struct {
 	total           int // all configured nodes, including those that are down
 	yes, no, failed int
+	timedOut        bool // the nodes that had not voted in time count as failed
 	premature       bool // a node has timed out while it was coming back, so its silence means nothing
 }
 

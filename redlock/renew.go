@@ -76,7 +76,7 @@ func (m *Manager) finishRenewal(c confirmation, r *round) {
 		m.retryRenewal(l)
 	}
 	err := m.conclude(context.Background(), c, r)
-	l.lease.outwaited = err != nil && r.hasTimedOut() && allowsRepair(l, r.count())
+	l.lease.outwaited = err != nil && r.count().timedOut && allowsRepair(l, r.count())
 	l.lease.finish(extending)
 	if hook := m.hooks.Renewed; hook != nil && l.Valid() {
 		e := newLockEvent(context.Background(), l, elapsed(c.start), err)

@@ -21,7 +21,6 @@ type round struct {
 	mu       sync.Mutex // guards the fields below; callbacks run without it
 	slots    []slot
 	tally    tally
-	timedOut bool
 	until    func(tally) bool // what the caller waits for, or nil
 	wake     chan struct{}    // gets a value once until holds, unless then is set
 	then     func()           // called once until holds
@@ -79,7 +78,7 @@ func (r *round) countLocked(i int, result *node.Result) {
 // reopenLocked takes back the votes of the unreachable nodes if they would decide the round, and returns
 // those nodes. A node may have returned since it was last dialed, and have lost the key.
 func (r *round) reopenLocked() (reopened []int) {
-	if !r.tally.divided() || r.timedOut || !r.op.Repeatable() {
+	if !r.tally.divided() || r.tally.timedOut || !r.op.Repeatable() {
 		return nil
 	}
 	for i := range r.slots {
