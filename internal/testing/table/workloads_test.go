@@ -194,7 +194,9 @@ func campaign(ctx context.Context, c *caller) error {
 	election := recipes.NewElection(c.Manager, c.resource)
 	election.OnError = c.record
 	return election.Run(ctx, func(ctx context.Context, lock *redlock.Lock) error {
+		requestedAt := c.callStart
 		c.record(nil)
+		c.callStart = requestedAt // for the hold, whose key was written before now
 		return c.work(ctx, lock)
 	})
 }
