@@ -58,7 +58,7 @@ var workloads = []*workload{
 		rival("kept"),
 	}},
 	{"election", []role{
-		{callers: 12, resource: contended, waits: true, hold: work, cycle: campaign},
+		{callers: 18, resource: contended, waits: true, hold: work, cycle: campaign},
 		{callers: 3, resource: "kept", hold: forever, cycle: campaign},
 	}},
 	{"job", []role{
