@@ -28,6 +28,7 @@ linters:
             - "**/internal/queue/*.go"
             - "**/internal/scripts/*.go"
             - "**/internal/settings/*.go"
+            - "**/internal/tasks/*.go"
             - "**/internal/wait/*.go"
             - "!$test"
           allow:
@@ -40,6 +41,7 @@ linters:
             - github.com/redlock-go/redlock/internal/queue
             - github.com/redlock-go/redlock/internal/scripts
             - github.com/redlock-go/redlock/internal/settings
+            - github.com/redlock-go/redlock/internal/tasks
             - github.com/redlock-go/redlock/internal/wait
             - golang.org/x/sync/errgroup
             - golang.org/x/sync/semaphore

@@ -46,7 +46,7 @@ func (m *Manager) acquire(
 	}
 	a := &acquisition{m: m, start: time.Now()}
 	defer func() {
-		m.calls.leave() // before the hooks, which may close the manager
+		m.calls.Leave() // before the hooks, which may close the manager
 		a.report(ctx, lock, err)
 	}()
 	err = cmp.Or(a.opts.parse(m.cfg, resource, opts), ctx.Err())

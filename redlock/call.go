@@ -9,9 +9,9 @@ import (
 
 // This file has the steps that all public calls share.
 
-// begin registers a call, so that Close waits for it. On success, the caller must call m.calls.leave.
+// begin registers a call, so that Close waits for it. On success, the caller must call m.calls.Leave.
 func (m *Manager) begin() error {
-	if m.ctx.Err() != nil || !m.calls.enter() {
+	if m.ctx.Err() != nil || !m.calls.Enter() {
 		return ErrClosed
 	}
 	m.finalizer.watch(m)
@@ -38,7 +38,7 @@ func (m *Manager) query(ctx context.Context, op, resource string, run func(key s
 	if err := m.begin(); err != nil {
 		return false, err
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	key, err := m.cfg.key(resource)
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return false, m.wrapError(ctx, op, resource, err)

@@ -45,9 +45,9 @@ func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
 	retired := retryOnce(ctx, func() *round { return c.retire(ctx) })
 	if t := retired.count(); !t.majorityReplied() && !t.rejected() {
 		m.unlist(l)
-		if first && m.calls.enter() {
+		if first && m.calls.Enter() {
 			m.tasks.Go(func() {
-				defer m.calls.leave()
+				defer m.calls.Leave()
 				c.keepRetiring(current)
 			})
 		}

@@ -96,7 +96,7 @@ func (s *sweeper) resume() {
 	if s == nil || s.m.begin() != nil {
 		return
 	}
-	defer s.m.calls.leave()
+	defer s.m.calls.Leave()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.startLocked(0)

@@ -51,7 +51,7 @@ func (m *Manager) Close(ctx context.Context) error {
 	m.cancel()
 	m.finalizer.stop()
 	m.releaseAll(ctx, locks)
-	callsReturned := returnsInTime(ctx, m.calls.drain)
+	callsReturned := returnsInTime(ctx, m.calls.Drain)
 	unconfirmed := m.drainNodes(ctx)
 	tasksReturned := returnsInTime(ctx, m.disconnect)
 	m.scheduler.stop()

@@ -19,7 +19,7 @@ func (m *Manager) extendAndReport(ctx context.Context, l *Lock, e extension) err
 	}
 	start := time.Now()
 	err := func() error {
-		defer m.calls.leave() // before the hook, which may close the manager
+		defer m.calls.Leave() // before the hook, which may close the manager
 		return m.wrapError(ctx, "extend", l.Resource(), m.extend(ctx, l, e))
 	}()
 	if !isArgumentError(err) && !errors.Is(err, ErrNoExpiry) {

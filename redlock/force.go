@@ -110,7 +110,7 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	if err := m.begin(); err != nil {
 		return 0, err
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	keyPrefix := m.cfg.KeyPrefix + prefix
 	var check validator
 	check.that(keyPrefix != "", "prefix", "must not be empty without a key_prefix, since that would delete all strings")

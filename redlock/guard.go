@@ -25,7 +25,7 @@ func (m *Manager) Admit(ctx context.Context) error {
 	if err := m.begin(); err != nil {
 		return err
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	ping := node.Reconnect(new(node.Ping()))
 	admitted := m.admitReachable(ctx)
 	timeout := m.cfg.timeouts(m.cfg.TTL).atMost(admitTimeout) // the ping waits for a node that has gone down

@@ -71,7 +71,7 @@ func callHook(ctx context.Context, hook func(LockEvent), l *Lock, start time.Tim
 func (m *Manager) queueHook(hook func(LockEvent), l *Lock, err error) {
 	if hook != nil {
 		e := newLockEvent(context.Background(), l, 0, err)
-		m.events.add(func() { hook(e) })
+		m.events.Add(func() { hook(e) })
 	}
 }
 

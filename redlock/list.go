@@ -103,7 +103,7 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 	if err := m.begin(); err != nil {
 		return Listing{}, err
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	var check validator
 	check.that(len(l.prefix) <= maxResource, "prefix", "expected %d bytes at most, got %d", maxResource, len(l.prefix))
 	check.add(checkNotReserved("prefix", m.cfg.KeyPrefix+l.prefix))

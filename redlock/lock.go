@@ -161,7 +161,7 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 	if err := l.m.begin(); err != nil {
 		return false, err
 	}
-	defer l.m.calls.leave()
+	defer l.m.calls.Leave()
 	err := cmp.Or(l.Err(), ctx.Err())
 	if err == nil {
 		err = l.m.confirm(ctx, confirmation{lock: l, op: "is held", start: time.Now()})

@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/queue"
 	"github.com/redlock-go/redlock/internal/settings"
+	"github.com/redlock-go/redlock/internal/tasks"
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
@@ -31,7 +32,7 @@ type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
 	log       *slog.Logger
 	hooks     Hooks
-	events    *eventQueue
+	events    *tasks.Events
 	quorum    *quorum
 	held      *lockTable
 	queues    *queue.Client
@@ -46,7 +47,7 @@ type Manager struct {
 	ctx    context.Context // canceled when Close starts
 	cancel context.CancelFunc
 	closed chan struct{}  // closed when Close has finished
-	calls  *gate          // the calls in progress
+	calls  *tasks.Calls   // the calls in progress
 	tasks  sync.WaitGroup // the goroutines that outlive a call
 }
 
@@ -75,7 +76,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		log:    slog.New(slog.DiscardHandler),
 		held:   newLockTable(),
 		closed: make(chan struct{}),
-		calls:  newGate(),
+		calls:  tasks.NewCalls(),
 	}
 	for i, opt := range opts {
 		if opt == nil {
@@ -87,7 +88,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		return nil, configErrorf("WithLogger", "expected a logger, got nil; omit the option to log nothing")
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.events = &eventQueue{tasks: &m.tasks}
+	m.events = tasks.NewEvents(&m.tasks)
 	m.scheduler = newScheduler(func(l *Lock) { l.m.onDue(l) }) // its timer must not keep an idle manager alive
 	m.quorum = newQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
 	m.queues = queue.NewClient(m.quorum.nodes, cfg.Owner)
@@ -153,7 +154,7 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 	start := time.Now()
 	endedHere := lock.Valid() && m.end(lock, ErrReleased)
 	defer func() {
-		m.calls.leave() // before the hook, which may close the manager
+		m.calls.Leave() // before the hook, which may close the manager
 		if endedHere {
 			callHook(ctx, m.hooks.Released, lock, start, err)
 		}
@@ -181,7 +182,7 @@ func (m *Manager) Ping(ctx context.Context) error {
 	if err := m.begin(); err != nil {
 		return err
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("redlock: ping: %w", err)
 	}

@@ -21,7 +21,7 @@ func (m *Manager) ForEachMaster(ctx context.Context, f func(node string, client 
 	if err := m.begin(); err != nil {
 		return err
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	if f == nil {
 		return configErrorf("f", "expected a function, got nil")
 	}

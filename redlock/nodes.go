@@ -88,7 +88,7 @@ func (m *Manager) logNode(name string, level slog.Level, msg string, args []any)
 			args[i] = configError(err)
 		}
 	}
-	m.events.add(func() { m.log.Log(context.Background(), level, msg, args...) })
+	m.events.Add(func() { m.log.Log(context.Background(), level, msg, args...) })
 }
 
 func (m *Manager) reportNode(e NodeEvent) {
@@ -97,6 +97,6 @@ func (m *Manager) reportNode(e NodeEvent) {
 		hook = m.hooks.NodeDown
 	}
 	if hook != nil {
-		m.events.add(func() { hook(e) })
+		m.events.Add(func() { hook(e) })
 	}
 }

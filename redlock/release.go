@@ -111,11 +111,11 @@ func (m *Manager) sendRelease(l *Lock, op node.Op) *round {
 
 // lose ends a lock with ErrExpired or ErrLost. It does not block.
 func (m *Manager) lose(l *Lock, cause error) {
-	if !m.calls.enter() { // Close has ended every lock
+	if !m.calls.Enter() { // Close has ended every lock
 		return
 	}
 	if !m.end(l, cause) {
-		m.calls.leave()
+		m.calls.Leave()
 		return
 	}
 	releaseAtMaxHold := m.atMaxHold(l) && (l.chosen == nil || l.chosen.mayReleaseExpired())
@@ -123,7 +123,7 @@ func (m *Manager) lose(l *Lock, cause error) {
 		m.forget(l) // the keys expire by themselves, unless another process has resumed the lock
 	}
 	m.tasks.Go(func() {
-		defer m.calls.leave()
+		defer m.calls.Leave()
 		if l.chosen != nil {
 			l.chosen.lose(cause)
 		} else {

@@ -22,10 +22,10 @@ func (m *Manager) scheduleIn(l *Lock, d time.Duration) {
 
 // onDue expires a lock, renews it, or times out its renewal. It must not block.
 func (m *Manager) onDue(l *Lock) {
-	if !l.Valid() || !m.calls.enter() { // Valid ends an expired lock
+	if !l.Valid() || !m.calls.Enter() { // Valid ends an expired lock
 		return
 	}
-	defer m.calls.leave()
+	defer m.calls.Leave()
 	if !l.lease.autoRenew {
 		m.scheduleIn(l, node.MaxTTL)
 		return
@@ -80,7 +80,7 @@ func (m *Manager) finishRenewal(c confirmation, r *round) {
 	l.lease.finish(extending)
 	if hook := m.hooks.Renewed; hook != nil && l.Valid() {
 		e := newLockEvent(context.Background(), l, elapsed(c.start), err)
-		m.events.addUnlessFull(func() { hook(e) })
+		m.events.AddUnlessFull(func() { hook(e) })
 	}
 }
 

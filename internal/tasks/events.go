@@ -1,25 +1,30 @@
-package redlock
+package tasks
 
 import "sync"
 
 const maxQueuedEvents = 1000
 
-// An eventQueue runs hooks and log calls in order on a goroutine of its own, so that the user's
+// Events runs hooks and log calls in order on a goroutine of its own, so that the user's
 // code cannot delay a lock or a node. The goroutine exists only while there are events.
-type eventQueue struct {
-	tasks *sync.WaitGroup
+type Events struct {
+	running *sync.WaitGroup
 
 	mu     sync.Mutex
 	events []func() // guarded by mu; the first one is running
 }
 
-func (q *eventQueue) add(event func()) {
+// NewEvents returns an empty queue, whose goroutine is part of running.
+func NewEvents(running *sync.WaitGroup) *Events { return &Events{running: running} }
+
+// Add queues an event. It does not block.
+func (q *Events) Add(event func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.addLocked(event)
 }
 
-func (q *eventQueue) addUnlessFull(event func()) {
+// AddUnlessFull is like Add, but drops the event if too many are queued.
+func (q *Events) AddUnlessFull(event func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.events) < maxQueuedEvents {
@@ -27,14 +32,14 @@ func (q *eventQueue) addUnlessFull(event func()) {
 	}
 }
 
-func (q *eventQueue) addLocked(event func()) {
+func (q *Events) addLocked(event func()) {
 	q.events = append(q.events, event)
 	if len(q.events) == 1 {
-		q.tasks.Go(q.run)
+		q.running.Go(q.run)
 	}
 }
 
-func (q *eventQueue) run() {
+func (q *Events) run() {
 	q.mu.Lock()
 	for len(q.events) > 0 {
 		event := q.events[0]
