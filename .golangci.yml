@@ -29,6 +29,7 @@ linters:
             - "**/internal/scripts/*.go"
             - "**/internal/settings/*.go"
             - "**/internal/tasks/*.go"
+            - "**/internal/timers/*.go"
             - "**/internal/wait/*.go"
             - "!$test"
           allow:
@@ -42,6 +43,7 @@ linters:
             - github.com/redlock-go/redlock/internal/scripts
             - github.com/redlock-go/redlock/internal/settings
             - github.com/redlock-go/redlock/internal/tasks
+            - github.com/redlock-go/redlock/internal/timers
             - github.com/redlock-go/redlock/internal/wait
             - golang.org/x/sync/errgroup
             - golang.org/x/sync/semaphore

@@ -186,7 +186,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 		carry: o.carry,
 		lease: lease{
 			ttl:        o.ttl,
-			acquiredAt: m.scheduler.offset(start),
+			acquiredAt: start.Sub(m.createdAt),
 			maxHold:    cmp.Or(o.maxHold, 2*node.MaxTTL),
 			autoRenew:  o.autoRenew,
 		},

@@ -22,7 +22,7 @@ const finalizerInterval = 250 * time.Millisecond
 // the program if it touched the channels or timers of a manager from inside one.
 type finalizer struct {
 	nodes     []*node.Node
-	scheduler *scheduler
+	scheduler scheduler
 	collected atomic.Bool
 	started   sync.Once
 

@@ -5,18 +5,18 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/timers"
 )
 
 // A lease is a lock's validity and the state of its renewal. It does no I/O.
 type lease struct {
-	// These are constant once the lock is held. Times are offsets on the scheduler's clock.
+	// These are constant once the lock is held.
 	ttl        time.Duration
-	acquiredAt time.Duration // the start of the winning attempt
+	acquiredAt time.Duration // the start of the winning attempt, as the time since Manager.createdAt
 	maxHold    time.Duration
 
-	// The scheduler's mutex guards these.
-	dueAt     time.Duration
-	heapIndex int32
+	slot timers.Slot // in the scheduler
 
 	autoRenew bool // constant
 	released  bool // a majority has confirmed it; belongs to the releasing activity
@@ -194,7 +194,7 @@ func (m *Manager) validUntil(l *Lock, start time.Time, ttl time.Duration) time.T
 
 // age returns how long l has been held at time t.
 func (m *Manager) age(l *Lock, t time.Time) time.Duration {
-	return m.scheduler.offset(t) - l.lease.acquiredAt
+	return t.Sub(m.createdAt) - l.lease.acquiredAt
 }
 
 // atMaxHold reports whether the validity of l has reached the limit set by WithMaxHold.

@@ -30,6 +30,7 @@ import (
 // theirs also matches the context's error. The context bounds the call, never the lock.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
+	createdAt time.Time
 	log       *slog.Logger
 	hooks     Hooks
 	events    *tasks.Events
@@ -37,7 +38,7 @@ type Manager struct {
 	held      *lockTable
 	queues    *queue.Client
 	waiters   *wait.Room
-	scheduler *scheduler
+	scheduler scheduler
 	sweeper   *sweeper
 	finalizer *finalizer
 
@@ -72,11 +73,12 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		return nil, err
 	}
 	m := &Manager{
-		cfg:    &cfg,
-		log:    slog.New(slog.DiscardHandler),
-		held:   newLockTable(),
-		closed: make(chan struct{}),
-		calls:  tasks.NewCalls(),
+		cfg:       &cfg,
+		createdAt: time.Now(),
+		log:       slog.New(slog.DiscardHandler),
+		held:      newLockTable(),
+		closed:    make(chan struct{}),
+		calls:     tasks.NewCalls(),
 	}
 	for i, opt := range opts {
 		if opt == nil {
@@ -89,7 +91,7 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.events = tasks.NewEvents(&m.tasks)
-	m.scheduler = newScheduler(func(l *Lock) { l.m.onDue(l) }) // its timer must not keep an idle manager alive
+	m.scheduler = newScheduler()
 	m.quorum = newQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
 	m.queues = queue.NewClient(m.quorum.nodes, cfg.Owner)
 	m.waiters = m.newRoom()

@@ -64,7 +64,7 @@ func (m *Manager) watchful(n Node) func() bool {
 	case m.cfg.RestartGuard > 0 && !limited:
 		return func() bool { return true }
 	case len(m.cfg.Nodes) > 1:
-		return m.scheduler.hasRenewals
+		return m.scheduler.renewals.HasItems
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func (m *Manager) end(l *Lock, cause error) bool {
 		return false
 	}
 	l.entry.End()
-	m.scheduler.remove(l)
+	m.scheduler.timerOf(l).Remove(l)
 	return true
 }
 

@@ -3,9 +3,11 @@ package redlock
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/timers"
 )
 
 const (
@@ -13,10 +15,49 @@ const (
 	maxRenewRetry    = 500 * time.Millisecond
 )
 
+// A scheduler calls onDue for each held lock. It refers to the manager only through those locks, and so does
+// not keep an idle one alive.
+type scheduler struct {
+	renewals *timers.Timer[*Lock] // for the locks with automatic renewal
+	expiries *timers.Timer[*Lock] // for the others
+}
+
+func newScheduler() scheduler {
+	slotOf := func(l *Lock) *timers.Slot { return &l.lease.slot }
+	onDue := func(l *Lock) { l.m.onDue(l) }
+	return scheduler{renewals: timers.New(slotOf, onDue), expiries: timers.New(slotOf, onDue)}
+}
+
+func (s scheduler) timerOf(l *Lock) *timers.Timer[*Lock] {
+	if l.lease.autoRenew {
+		return s.renewals
+	}
+	return s.expiries
+}
+
+// hasten brings the next renewal of l, which must have automatic renewal, forward to d from now. It does nothing
+// during a renewal, when the timer is set for the timeout of that.
+func (s scheduler) hasten(l *Lock, d time.Duration) {
+	s.renewals.Hasten(l, d, func(l *Lock) bool { return l.lease.renewalInFlight() == nil })
+}
+
+// hastenAll brings all renewals forward, so that they repair a node that has returned.
+func (s scheduler) hastenAll() {
+	for _, l := range slices.Backward(s.renewals.Items()) { // those that are due last gain the most
+		l.lease.resetSpreadDelay()
+		s.hasten(l, 0)
+	}
+}
+
+func (s scheduler) stop() {
+	s.renewals.Stop()
+	s.expiries.Stop()
+}
+
 // scheduleIn arranges for onDue to be called after d, or when l expires if that is sooner.
 func (m *Manager) scheduleIn(l *Lock, d time.Duration) {
 	if left := l.Remaining(); left > 0 {
-		m.scheduler.set(l, min(d, left))
+		m.scheduler.timerOf(l).Set(l, min(d, left))
 	}
 }
 
