@@ -30,6 +30,7 @@ linters:
             - "**/internal/settings/*.go"
             - "**/internal/tasks/*.go"
             - "**/internal/timers/*.go"
+            - "**/internal/vote/*.go"
             - "**/internal/wait/*.go"
             - "!$test"
           allow:
@@ -44,6 +45,7 @@ linters:
             - github.com/redlock-go/redlock/internal/settings
             - github.com/redlock-go/redlock/internal/tasks
             - github.com/redlock-go/redlock/internal/timers
+            - github.com/redlock-go/redlock/internal/vote
             - github.com/redlock-go/redlock/internal/wait
             - golang.org/x/sync/errgroup
             - golang.org/x/sync/semaphore

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
@@ -30,9 +31,9 @@ type acquisition struct {
 	hasTurn    bool   // it is that of a reader which has waited, and so goes ahead of waiting writers
 	turn       *wait.Turn
 
-	lock    *Lock  // the result of the wait
-	last    *round // the acquire round of the last attempt
-	inDoubt bool   // an attempt has lost a reply, and may have left keys
+	lock    *Lock       // the result of the wait
+	last    *vote.Round // the acquire round of the last attempt
+	inDoubt bool        // an attempt has lost a reply, and may have left keys
 	waited  bool
 }
 
@@ -80,13 +81,13 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 		if err == nil || a.last == nil {
 			return lock, err
 		}
-		v := a.last.votes()
+		v := a.last.Votes()
 		rivals.update(v)
 		if !isSplitVote(v) || rivals.repeats == maxSameRivals || attempts == maxSplitVotes {
 			return nil, err
 		}
-		roundTrip := min(max(time.Since(a.last.start), minRoundTrip), maxStragglerWait)
-		if !a.m.quorum.sleep(ctx, jitter(roundTrip<<min(attempts, maxSplitVoteShift)), nil) {
+		roundTrip := min(max(time.Since(a.last.Start), vote.MinRoundTrip), vote.MaxStragglerWait)
+		if !a.m.quorum.Sleep(ctx, vote.Jitter(roundTrip<<min(attempts, maxSplitVoteShift)), nil) {
 			return nil, err
 		}
 	}
@@ -94,15 +95,15 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 
 // isSplitVote reports whether an attempt may have failed only because of concurrent attempts.
 // A caller that got no node leaves the retry to those that did.
-func isSplitVote(v votes) bool {
-	t := v.tally()
+func isSplitVote(v vote.Votes) bool {
+	t := v.Tally()
 	for _, r := range v {
 		sameHolder := func(other *node.Result) bool { return other.Exists && other.Token == r.Token }
-		if v.majorityHas(sameHolder) {
+		if v.MajorityHas(sameHolder) {
 			return false
 		}
 	}
-	return t.majorityReplied() && !t.won() && t.yes+t.pending() > 0
+	return t.MajorityReplied() && !t.Won() && t.Yes+t.Pending() > 0
 }
 
 // A rivalTracker counts how often in a row the same tokens rejected an attempt. Contenders use a new
@@ -112,7 +113,7 @@ type rivalTracker struct {
 	repeats int
 }
 
-func (t *rivalTracker) update(v votes) {
+func (t *rivalTracker) update(v vote.Votes) {
 	var tokens strings.Builder
 	for _, r := range v {
 		tokens.WriteString(r.Token)
@@ -132,35 +133,35 @@ func (a *acquisition) attemptAndRecover(ctx context.Context) (*Lock, error) {
 		return lock, err
 	}
 	first := a.last
-	won := first.count().won()
+	won := first.Tally().Won()
 	paused := won && a.m.cfg.NodeTimeout == 0 && ctx.Err() == nil
-	retry := paused || first.shouldRetry(ctx)
-	a.inDoubt = a.inDoubt || first.inDoubt()
+	retry := paused || first.ShouldRetry(ctx)
+	a.inDoubt = a.inDoubt || first.InDoubt()
 	if retry {
 		lock, err := a.attempt(ctx)
-		if foundOwnKeys := errors.Is(err, ErrAlreadyHeld) && first.inDoubt(); !foundOwnKeys {
+		if foundOwnKeys := errors.Is(err, ErrAlreadyHeld) && first.InDoubt(); !foundOwnKeys {
 			return lock, err
 		}
 	}
 	if won {
 		return nil, err
 	}
-	return nil, a.explainFailure(ctx, first.votes()) // by now, the nodes may have failed with a better cause
+	return nil, a.explainFailure(ctx, first.Votes()) // by now, the nodes may have failed with a better cause
 }
 
 // attempt tries once to acquire the lock, and releases whatever it got if it fails.
 func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
-	room := a.m.quorum.newCalls
-	if err := room.enter(ctx); err != nil {
+	room := a.m.quorum.NewCalls
+	if err := room.Enter(ctx); err != nil {
 		return nil, err
 	}
-	defer room.leave()
+	defer room.Leave()
 	if a.m.ctx.Err() != nil {
 		return nil, ErrClosed
 	}
 	start := time.Now() // before anything is sent, so that no node starts the TTL earlier
 	l := a.newLock(start)
-	a.last = a.m.quorum.send(a.acquireOp(l))
+	a.last = a.m.quorum.Send(a.acquireOp(l))
 	if err := a.establish(ctx, l, start); err != nil {
 		a.rollBack(ctx, l)
 		return nil, err
@@ -181,7 +182,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 	}
 	l := &Lock{
 		m:     m,
-		entry: node.NewEntry(a.key, token, len(m.quorum.nodes), o.reusableToken),
+		entry: node.NewEntry(a.key, token, len(m.quorum.Nodes), o.reusableToken),
 		turn:  a.turn,
 		carry: o.carry,
 		lease: lease{
@@ -225,7 +226,7 @@ func (a *acquisition) establish(ctx context.Context, l *Lock, start time.Time) e
 		return err
 	}
 	if a.opts.fence {
-		grants := a.last.votes()
+		grants := a.last.Votes()
 		l.entry.Fence = highestFence(grants)
 		if err := a.m.storeFence(ctx, "lock", l, grants); err != nil {
 			return err
@@ -241,42 +242,42 @@ func (a *acquisition) establish(ctx context.Context, l *Lock, start time.Time) e
 
 // awaitMajority returns nil if a majority grants the lock before its validity ends.
 func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Time) error {
-	until := tally.decided
+	until := vote.Tally.Decided
 	// A given token can be released, and an expiry removed, only where the grant is known.
 	if a.opts.token != "" || a.opts.noExpiry {
-		until = tally.complete
+		until = vote.Tally.Complete
 	}
-	timeout := a.m.cfg.timeouts(a.opts.ttl).atMost(l.Until().Sub(start))
+	timeout := a.m.cfg.timeouts(a.opts.ttl).AtMost(l.Until().Sub(start))
 	if !a.patient {
-		timeout.deciding = 0
+		timeout.Deciding = 0
 	}
-	t := a.last.wait(ctx, timeout, until)
-	if !t.won() && !t.complete() && isSplitVote(a.last.votes()) {
+	t := a.last.Wait(ctx, timeout, until)
+	if !t.Won() && !t.Complete() && isSplitVote(a.last.Votes()) {
 		// The votes that are about to arrive show whether there is a holder or a split vote.
-		roundTrip := max(time.Since(start), minRoundTrip)
-		a.m.quorum.sleep(ctx, min(roundTrip, timeout.straggler), a.last.reached(tally.complete, make(chan struct{}, 1)))
-		t = a.last.count()
+		roundTrip := max(time.Since(start), vote.MinRoundTrip)
+		a.m.quorum.Sleep(ctx, min(roundTrip, timeout.Straggler), a.last.Reached(vote.Tally.Complete))
+		t = a.last.Tally()
 	}
-	if t.won() && before(time.Now(), l.Until()) {
+	if t.Won() && before(time.Now(), l.Until()) {
 		return nil
 	}
-	return a.explainFailure(ctx, a.last.votes())
+	return a.explainFailure(ctx, a.last.Votes())
 }
 
-func (a *acquisition) explainFailure(ctx context.Context, v votes) error {
+func (a *acquisition) explainFailure(ctx context.Context, v vote.Votes) error {
 	outcome := ErrNoQuorum
 	switch {
-	case v.majorityHas(func(r *node.Result) bool { return errors.Is(r.Unreadable, node.ErrWrongType) }):
+	case v.MajorityHas(func(r *node.Result) bool { return errors.Is(r.Unreadable, node.ErrWrongType) }):
 		return configErrorf("resource",
 			"key %q holds data that is not a lock (WRONGTYPE); choose another name or set KeyPrefix", a.key)
-	case v.majorityHas(func(r *node.Result) bool { return r.SameToken }):
+	case v.MajorityHas(func(r *node.Result) bool { return r.SameToken }):
 		outcome = ErrAlreadyHeld
-	case v.majorityHas(func(r *node.Result) bool { return r.Holds(node.WriterWaits) }):
+	case v.MajorityHas(func(r *node.Result) bool { return r.Holds(node.WriterWaits) }):
 		outcome = errWriterWaits
-	case v.tally().rejected():
+	case v.Tally().Rejected():
 		outcome = ErrTaken
 	}
-	return a.m.quorum.newError(ctx, "lock", a.opts.resource, outcome, v)
+	return a.m.quorumError(ctx, "lock", a.opts.resource, outcome, v)
 }
 
 // persist removes the expiry of a new lock. The lock is first acquired with a TTL, so that an
@@ -284,9 +285,9 @@ func (a *acquisition) explainFailure(ctx context.Context, v votes) error {
 func (a *acquisition) persist(ctx context.Context, l *Lock) error {
 	timeout := a.m.timeoutsFor(l, a.opts.ttl)
 	removeExpiry(l)
-	r := a.m.quorum.send(node.Persist(l.entry))
-	if !r.wait(ctx, timeout, tally.decided).won() {
-		return a.m.quorum.newError(ctx, "lock", a.opts.resource, ErrNoQuorum, r.votes())
+	r := a.m.quorum.Send(node.Persist(l.entry))
+	if !r.Wait(ctx, timeout, vote.Tally.Decided).Won() {
+		return a.m.quorumError(ctx, "lock", a.opts.resource, ErrNoQuorum, r.Votes())
 	}
 	return nil
 }
@@ -307,10 +308,10 @@ func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 	// won, and made their attempts fail.
 	op.Quiet = !a.m.interrupted(ctx)
 	if l.chosen != nil {
-		l.chosen.rollBack(ctx, op, a.last.votes())
+		l.chosen.rollBack(ctx, op, a.last.Votes())
 		return
 	}
-	a.m.quorum.send(op)
+	a.m.quorum.Send(op)
 }
 
 // interrupted reports whether a call's context is done or the manager is closing.
@@ -321,7 +322,7 @@ func (m *Manager) interrupted(ctx context.Context) bool {
 // hold makes l one of the manager's locks and starts its timer.
 func (m *Manager) hold(l *Lock) error {
 	if l.entry.Token.Given() {
-		for _, n := range m.quorum.nodes {
+		for _, n := range m.quorum.Nodes {
 			n.Inherit(l.entry)
 		}
 	}
@@ -332,6 +333,6 @@ func (m *Manager) hold(l *Lock) error {
 	for _, other := range replaced { // they cannot have a majority any more
 		m.lose(other, ErrLost)
 	}
-	m.scheduleIn(l, jitter(max(m.nextRenewal(l), 0))) // spreads the renewals of locks acquired together
+	m.scheduleIn(l, vote.Jitter(max(m.nextRenewal(l), 0))) // spreads the renewals of locks acquired together
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // This file has the steps that all public calls share.
@@ -34,7 +36,7 @@ func (m *Manager) beginFor(lock *Lock) error {
 
 // query runs a call about a resource, and reports whether a majority voted yes. It returns
 // ErrNoQuorum if the missing votes could change that.
-func (m *Manager) query(ctx context.Context, op, resource string, run func(key string) votes) (bool, error) {
+func (m *Manager) query(ctx context.Context, op, resource string, run func(key string) vote.Votes) (bool, error) {
 	if err := m.begin(); err != nil {
 		return false, err
 	}
@@ -44,10 +46,10 @@ func (m *Manager) query(ctx context.Context, op, resource string, run func(key s
 		return false, m.wrapError(ctx, op, resource, err)
 	}
 	v := run(key)
-	if t := v.tally(); t.won() || t.rejected() {
-		return t.won(), nil
+	if t := v.Tally(); t.Won() || t.Rejected() {
+		return t.Won(), nil
 	}
-	return false, m.quorum.newError(ctx, op, resource, ErrNoQuorum, v)
+	return false, m.quorumError(ctx, op, resource, ErrNoQuorum, v)
 }
 
 // wrapError adds the operation, the resource and the context's error to the error of a call.

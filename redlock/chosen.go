@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // A chosenToken removes the keys of a lock whose token the caller chose. Locks with generated tokens have none.
@@ -30,7 +31,7 @@ func (c *chosenToken) release(ctx context.Context) error {
 	if c.sent && !entry.Reserved() {
 		return ErrReleased // the token may have a new user
 	}
-	var r *round
+	var r *vote.Round
 	if entry.NoExpiry {
 		r = c.releaseInTwoSteps(ctx)
 	} else {
@@ -44,12 +45,12 @@ func (c *chosenToken) release(ctx context.Context) error {
 }
 
 // releaseAndRecover releases the keys, and tries once more if the connections have failed.
-func (c *chosenToken) releaseAndRecover(ctx context.Context) *round {
+func (c *chosenToken) releaseAndRecover(ctx context.Context) *vote.Round {
 	r := c.releaseRound(ctx)
 	switch {
-	case !r.shouldRetry(ctx):
+	case !r.ShouldRetry(ctx):
 		return r
-	case r.inDoubt(): // if it has executed, the token's next user may have a key that a second one would delete
+	case r.InDoubt(): // if it has executed, the token's next user may have a key that a second one would delete
 		return c.verifyRelease(ctx, r)
 	}
 	return c.releaseRound(ctx)
@@ -57,36 +58,36 @@ func (c *chosenToken) releaseAndRecover(ctx context.Context) *round {
 
 // releaseRound sends the release and waits for all votes. The token's next user may start when Unlock
 // returns or the lock expires, and must not meet the release.
-func (c *chosenToken) releaseRound(ctx context.Context) *round {
+func (c *chosenToken) releaseRound(ctx context.Context) *vote.Round {
 	defer c.m.leaveRelease(c.m.enterRelease(ctx))
 	c.locateKeys(ctx)
 	var returned atomic.Bool
 	defer returned.Store(true)
 	op := node.Release(c.lock.entry)
 	op.TooLate = func() bool { return returned.Load() || !keysOutstanding(c.lock) }
-	return c.m.releaseAndWait(ctx, c.lock, op, tally.complete)
+	return c.m.releaseAndWait(ctx, c.lock, op, vote.Tally.Complete)
 }
 
 // locateKeys checks the nodes that may have the key, so that it can be released where it exists.
 func (c *chosenToken) locateKeys(ctx context.Context) {
 	m, l := c.m, c.lock
-	if !m.quorum.any(func(n *node.Node) bool { return n.MayHold(l.entry) && !n.Holds(l.entry) }) {
+	if !m.quorum.Any(func(n *node.Node) bool { return n.MayHold(l.entry) && !n.Holds(l.entry) }) {
 		return
 	}
 	timeout := m.releaseTimeouts(l)
 	if !l.entry.NoExpiry {
-		timeout = timeout.atMost(time.Until(l.Until()) / 2)
+		timeout = timeout.AtMost(time.Until(l.Until()) / 2)
 	}
-	m.quorum.send(node.Check(l.entry)).wait(ctx, timeout, tally.complete)
+	m.quorum.Send(node.Check(l.entry)).Wait(ctx, timeout, vote.Tally.Complete)
 }
 
 // verifyRelease checks the nodes whose reply to a release was lost, and returns the corrected votes.
-func (c *chosenToken) verifyRelease(ctx context.Context, release *round) *round {
+func (c *chosenToken) verifyRelease(ctx context.Context, release *vote.Round) *vote.Round {
 	m, l := c.m, c.lock
-	checks := m.quorum.run(ctx, m.quorum.holderCalls, node.Check(l.entry), m.cfg.timeouts(l.lease.ttl), tally.complete)
-	stillThere := checks.votes()
-	corrected := newRound(m.quorum)
-	for i, result := range release.votes() {
+	checks := m.quorum.Run(ctx, m.quorum.HolderCalls, node.Check(l.entry), m.cfg.timeouts(l.lease.ttl), vote.Tally.Complete)
+	stillThere := checks.Votes()
+	corrected := m.quorum.NewRound()
+	for i, result := range release.Votes() {
 		if result.InDoubt && stillThere[i].Vote == node.No {
 			result = &node.Result{Vote: node.Yes}
 		}
@@ -96,16 +97,16 @@ func (c *chosenToken) verifyRelease(ctx context.Context, release *round) *round 
 }
 
 // rollBack removes the keys of a failed attempt, which got the given votes. op releases them.
-func (c *chosenToken) rollBack(ctx context.Context, op node.Op, v votes) {
+func (c *chosenToken) rollBack(ctx context.Context, op node.Op, v vote.Votes) {
 	m, l := c.m, c.lock
 	switch {
 	case holderMayNeedOurKeys(v):
 		c.abandon()
 	case !l.entry.NoExpiry:
-		m.quorum.send(c.timely(op))
+		m.quorum.Send(c.timely(op))
 	case m.interrupted(ctx): // there is no time for two steps, and nothing else will remove the keys
-		op.TooLate = after(m.cfg.timeouts(l.lease.ttl).majority)
-		m.quorum.send(op)
+		op.TooLate = after(m.cfg.timeouts(l.lease.ttl).Majority)
+		m.quorum.Send(op)
 	default:
 		c.retireAttempt(ctx)
 	}
@@ -114,11 +115,11 @@ func (c *chosenToken) rollBack(ctx context.Context, op node.Op, v votes) {
 
 // holderMayNeedOurKeys reports whether a failed attempt may have met a holder with the same token
 // that has lost a node. That holder's repair takes the attempt's keys for its own.
-func holderMayNeedOurKeys(v votes) bool {
-	t := v.tally()
-	sameToken := v.count(func(r *node.Result) bool { return r.SameToken })
-	quorum := majority(t.total)
-	return sameToken > 0 && sameToken < quorum && sameToken+t.failed+t.pending() >= quorum
+func holderMayNeedOurKeys(v vote.Votes) bool {
+	t := v.Tally()
+	sameToken := v.Count(func(r *node.Result) bool { return r.SameToken })
+	quorum := vote.Majority(t.Total)
+	return sameToken > 0 && sameToken < quorum && sameToken+t.Failed+t.Pending() >= quorum
 }
 
 // lose removes the keys of a lock that has ended with ErrExpired or ErrLost.
@@ -134,12 +135,12 @@ func (c *chosenToken) lose(cause error) {
 
 // mayReleaseExpired reports whether the lock has only just expired, so that its token has no new user yet.
 func (c *chosenToken) mayReleaseExpired() bool {
-	return before(time.Now(), c.lock.Until().Add(c.m.cfg.timeouts(c.lock.lease.ttl).straggler))
+	return before(time.Now(), c.lock.Until().Add(c.m.cfg.timeouts(c.lock.lease.ttl).Straggler))
 }
 
 // abandon gives up the keys without releasing them.
 func (c *chosenToken) abandon() {
-	for _, n := range c.m.quorum.nodes {
+	for _, n := range c.m.quorum.Nodes {
 		n.Abandon(c.lock.entry)
 	}
 }
@@ -147,7 +148,7 @@ func (c *chosenToken) abandon() {
 // timely gives a deadline to a release that no call of Unlock waits for.
 func (c *chosenToken) timely(op node.Op) node.Op {
 	timeout := c.m.cfg.timeouts(c.lock.lease.ttl)
-	op.TooLate = after(min(timeout.majority, max(timeout.straggler, time.Until(c.lock.Until()))))
+	op.TooLate = after(min(timeout.Majority, max(timeout.Straggler, time.Until(c.lock.Until()))))
 	return op
 }
 

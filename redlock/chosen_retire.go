@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // The release of a chosen token cannot be repeated, because the first may have let the token's next
@@ -35,15 +36,15 @@ type retirement struct {
 
 // releaseInTwoSteps returns the votes on the first step, or those on the second if that has reached no
 // majority. If the first reaches none, it is retried in the background for as long as that is safe.
-func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
+func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *vote.Round {
 	m, l := c.m, c.lock
 	first := c.retirement == nil || !before(time.Now(), c.retirement.deadline)
 	if first {
 		c.retirement = c.newRetirement()
 	}
 	current := c.retirement
-	retired := retryOnce(ctx, func() *round { return c.retire(ctx) })
-	if t := retired.count(); !t.majorityReplied() && !t.rejected() {
+	retired := vote.RetryOnce(ctx, func() *vote.Round { return c.retire(ctx) })
+	if t := retired.Tally(); !t.MajorityReplied() && !t.Rejected() {
 		m.unlist(l)
 		if first && m.calls.Enter() {
 			m.tasks.Go(func() {
@@ -53,7 +54,7 @@ func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
 		}
 		return retired
 	}
-	if released := c.releaseHeir(ctx); !released.count().majorityReplied() {
+	if released := c.releaseHeir(ctx); !released.Tally().MajorityReplied() {
 		return released
 	}
 	return retired
@@ -61,7 +62,7 @@ func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *round {
 
 func (c *chosenToken) newRetirement() *retirement {
 	m, l := c.m, c.lock
-	nodes := len(m.quorum.nodes)
+	nodes := len(m.quorum.Nodes)
 	heir := node.NewEntry(l.entry.Key, node.NewToken(&m.cfg.Owner), nodes, false)
 	heir.NoteTTL(heirTTL)
 	return &retirement{heir: heir, reached: make([]bool, nodes), deadline: time.Now().Add(heirTTL / 2)}
@@ -69,7 +70,7 @@ func (c *chosenToken) newRetirement() *retirement {
 
 // retire sends the first step, and returns the votes. A node on which an earlier copy may still execute
 // has failed, whatever its reply.
-func (c *chosenToken) retire(ctx context.Context) *round {
+func (c *chosenToken) retire(ctx context.Context) *vote.Round {
 	m, l := c.m, c.lock
 	defer m.leaveRelease(m.enterRelease(ctx))
 	r := c.retirement
@@ -78,14 +79,14 @@ func (c *chosenToken) retire(ctx context.Context) *round {
 	var returned atomic.Bool
 	defer returned.Store(true)
 	op.TooLate = func() bool { return returned.Load() || !before(time.Now(), r.deadline) }
-	sent := m.quorum.send(op)
-	sent.wait(ctx, m.releaseTimeouts(l), tally.complete)
+	sent := m.quorum.Send(op)
+	sent.Wait(ctx, m.releaseTimeouts(l), vote.Tally.Complete)
 
 	r.heir.End()
-	settled := newRound(m.quorum)
-	settled.op = op
-	for i, result := range sent.votes() {
-		n := m.quorum.nodes[i]
+	settled := m.quorum.NewRound()
+	settled.Op = op
+	for i, result := range sent.Votes() {
+		n := m.quorum.Nodes[i]
 		if n.MayHaveReleased(l.entry) {
 			r.reached[i] = true
 			n.LeaveToExpire(r.heir)
@@ -99,12 +100,12 @@ func (c *chosenToken) retire(ctx context.Context) *round {
 }
 
 // releaseHeir ends the retirement with its second step, which the nodes retry by themselves.
-func (c *chosenToken) releaseHeir(ctx context.Context) *round {
+func (c *chosenToken) releaseHeir(ctx context.Context) *vote.Round {
 	m, l := c.m, c.lock
 	heir := c.reclaimHeir()
-	released := m.releaseAndWait(ctx, l, node.Release(heir), tally.decided)
-	if released.shouldRetry(ctx) {
-		return m.quorum.run(ctx, m.quorum.holderCalls, node.Release(heir), m.cfg.timeouts(l.lease.ttl), tally.decided)
+	released := m.releaseAndWait(ctx, l, node.Release(heir), vote.Tally.Decided)
+	if released.ShouldRetry(ctx) {
+		return m.quorum.Run(ctx, m.quorum.HolderCalls, node.Release(heir), m.cfg.timeouts(l.lease.ttl), vote.Tally.Decided)
 	}
 	return released
 }
@@ -114,7 +115,7 @@ func (c *chosenToken) reclaimHeir() *node.Entry {
 	m, l := c.m, c.lock
 	r := c.retirement
 	c.retirement = nil
-	for i, n := range m.quorum.nodes {
+	for i, n := range m.quorum.Nodes {
 		if r.reached[i] && !n.MayHold(l.entry) {
 			n.Reclaim(r.heir)
 		}
@@ -129,9 +130,9 @@ func (c *chosenToken) retireAttempt(ctx context.Context) {
 	m := c.m
 	r := c.newRetirement()
 	c.retirement = r
-	for more := true; more; more = m.quorum.sleep(ctx, retireInterval, nil) && before(time.Now(), r.deadline) {
-		if t := c.retire(ctx).count(); t.majorityReplied() || t.rejected() {
-			m.quorum.send(node.Release(c.reclaimHeir()))
+	for more := true; more; more = m.quorum.Sleep(ctx, retireInterval, nil) && before(time.Now(), r.deadline) {
+		if t := c.retire(ctx).Tally(); t.MajorityReplied() || t.Rejected() {
+			m.quorum.Send(node.Release(c.reclaimHeir()))
 			return
 		}
 	}
@@ -142,7 +143,7 @@ func (c *chosenToken) retireAttempt(ctx context.Context) {
 func (c *chosenToken) keepRetiring(r *retirement) {
 	m := c.m
 	for before(time.Now(), r.deadline) {
-		closing := !m.quorum.sleep(m.ctx, retireInterval, nil)
+		closing := !m.quorum.Sleep(m.ctx, retireInterval, nil)
 		if c.retireAgain(r) || closing {
 			return
 		}
@@ -160,7 +161,7 @@ func (c *chosenToken) retireAgain(r *retirement) (ended bool) {
 		return true
 	}
 	// Once this manager has taken the keys over, they may have passed to anybody.
-	if takenOver := !l.entry.Reserved(); !takenOver && !c.retire(m.ctx).count().majorityReplied() {
+	if takenOver := !l.entry.Reserved(); !takenOver && !c.retire(m.ctx).Tally().MajorityReplied() {
 		return false
 	}
 	c.releaseHeir(m.ctx)
@@ -169,7 +170,7 @@ func (c *chosenToken) retireAgain(r *retirement) (ended bool) {
 
 // releasePermanent releases the locks without expiry that Close has ended. Once ctx is done, one step has to do.
 func releasePermanent(ctx context.Context, tokens []*chosenToken) {
-	ctx = despiteClose(ctx)
+	ctx = vote.DespiteClose(ctx)
 	var releases errgroup.Group
 	releases.SetLimit(closeChunk)
 	for _, c := range tokens {

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const (
@@ -31,8 +32,8 @@ type sweeper struct {
 // A leftover is an ended lock whose keys may remain.
 type leftover struct {
 	*chosenToken
-	onMajority bool  // so that only someone else can remove the keys
-	previous   votes // what the last check read
+	onMajority bool       // so that only someone else can remove the keys
+	previous   vote.Votes // what the last check read
 	previousAt time.Time
 }
 
@@ -57,7 +58,7 @@ func (s *sweeper) startLocked(delay time.Duration) {
 	}
 	s.running = true
 	s.m.tasks.Go(func() {
-		for s.m.quorum.sleep(s.m.ctx, delay, nil) && s.sweep() {
+		for s.m.quorum.Sleep(s.m.ctx, delay, nil) && s.sweep() {
 			delay = s.interval
 		}
 	})
@@ -108,14 +109,14 @@ func (left *leftover) mayRemainOn(n *node.Node) bool {
 }
 
 func (left *leftover) gone() bool {
-	return left.lock.entry.Expired(time.Now()) || !left.m.quorum.any(left.mayRemainOn)
+	return left.lock.entry.Expired(time.Now()) || !left.m.quorum.Any(left.mayRemainOn)
 }
 
 // check releases the keys that have no holder.
 func (left *leftover) check(interval time.Duration) {
 	m, l := left.m, left.lock
 	left.onMajority = false
-	if !m.quorum.any(func(n *node.Node) bool { return left.mayRemainOn(n) && n.Connected() }) {
+	if !m.quorum.Any(func(n *node.Node) bool { return left.mayRemainOn(n) && n.Connected() }) {
 		return
 	}
 	start := time.Now()
@@ -123,19 +124,19 @@ func (left *leftover) check(interval time.Duration) {
 	var old []*node.Node
 	for i, key := range keys {
 		if key.Holds(l.Token()) && left.isOld(i, key, interval) {
-			old = append(old, m.quorum.nodes[i])
+			old = append(old, m.quorum.Nodes[i])
 		}
 	}
 	// A key is released only where the check has found it. Waiting for any other node would give the
 	// token's next user time to adopt the keys.
-	found := func(t tally) bool { return t.complete() || t.decided() && t.yes >= len(old) }
-	t := m.quorum.run(m.ctx, m.quorum.newCalls, node.Check(l.entry), m.cfg.timeouts(m.cfg.TTL), found).count()
-	if t.rejected() {
+	found := func(t vote.Tally) bool { return t.Complete() || t.Decided() && t.Yes >= len(old) }
+	t := m.quorum.Run(m.ctx, m.quorum.NewCalls, node.Check(l.entry), m.cfg.timeouts(m.cfg.TTL), found).Tally()
+	if t.Rejected() {
 		for _, n := range old {
 			n.Post(left.timely(node.Release(l.entry)))
 		}
 	}
-	left.onMajority = t.won()
+	left.onMajority = t.Won()
 	left.previous = keys
 	left.previousAt = start
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // Without a deadline, Close takes at most closeTimeout + 2*closeGrace, which is two seconds.
@@ -70,7 +71,7 @@ func (m *Manager) Close(ctx context.Context) error {
 // done already, and then still waits briefly for the nodes, as Unlock does.
 func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if ctx.Err() != nil {
-		return context.WithTimeout(context.WithoutCancel(ctx), maxStragglerWait)
+		return context.WithTimeout(context.WithoutCancel(ctx), vote.MaxStragglerWait)
 	}
 	if _, bounded := ctx.Deadline(); bounded {
 		return ctx, func() {}
@@ -100,8 +101,8 @@ func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
 		sent++
 		if sent%closeChunk == 0 {
 			select {
-			case <-r.reached(tally.complete, make(chan struct{}, 1)):
-			case <-time.After(m.cfg.timeouts(l.lease.ttl).straggler):
+			case <-r.Reached(vote.Tally.Complete):
+			case <-time.After(m.cfg.timeouts(l.lease.ttl).Straggler):
 			case <-ctx.Done():
 			}
 		}
@@ -110,9 +111,9 @@ func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
 
 // drainNodes waits for the pending releases, and returns the names of the nodes that may still have keys.
 func (m *Manager) drainNodes(ctx context.Context) []string {
-	names := make([]string, len(m.quorum.nodes))
+	names := make([]string, len(m.quorum.Nodes))
 	var drains errgroup.Group
-	for i, n := range m.quorum.nodes {
+	for i, n := range m.quorum.Nodes {
 		drains.Go(func() error {
 			if !n.Drain(ctx) {
 				names[i] = n.Name()
@@ -126,7 +127,7 @@ func (m *Manager) drainNodes(ctx context.Context) []string {
 
 // disconnect closes the nodes and then waits for the manager's tasks, which open nodes could still start.
 func (m *Manager) disconnect() {
-	closeNodes(m.quorum.nodes)
+	closeNodes(m.quorum.Nodes)
 	m.tasks.Wait()
 }
 

@@ -37,7 +37,7 @@ func TestDrift_LateTimer(t *testing.T) {
 	for name, ask := range map[string]func(*Lock) error{
 		"asked": (*Lock).Err,
 		"extended after its time": func(l *Lock) error {
-			r := newRound(l.m.quorum)
+			r := l.m.quorum.NewRound()
 			r.Receive(0, &node.Result{Vote: node.Yes})
 			return l.m.conclude(t.Context(), confirmation{lock: l, op: "extend", start: time.Now(), ttl: time.Hour}, r)
 		},

@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,6 +9,9 @@ import (
 	"unicode"
 
 	"github.com/hashicorp/go-multierror"
+
+	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // Use [errors.Is] to test for these errors.
@@ -134,7 +138,7 @@ var (
 func (e *QuorumError) Unwrap() []error {
 	var hint error
 	switch {
-	case errors.Is(e.outcome, ErrNoQuorum) && e.Yes >= majority(e.Total):
+	case errors.Is(e.outcome, ErrNoQuorum) && e.Yes >= vote.Majority(e.Total):
 		hint = errTooLate
 	case errors.Is(e.outcome, ErrAlreadyHeld):
 		hint = errGivenToken
@@ -169,3 +173,31 @@ func oneLine(errs []error) string {
 
 // withoutPrefix returns the text of an error for use inside another.
 func withoutPrefix(err error) string { return strings.TrimPrefix(err.Error(), "redlock: ") }
+
+// nodeErrors returns the errors of the failed nodes, or nil.
+func (m *Manager) nodeErrors(v vote.Votes) *multierror.Error {
+	var all *multierror.Error
+	for i, r := range v {
+		if r.Vote == node.Failed {
+			all = multierror.Append(all, &NodeError{Node: m.quorum.Nodes[i].Name(), Err: m.explain(i, r.Err)})
+			all.ErrorFormat = oneLine
+		}
+	}
+	return all
+}
+
+// explain turns the error of node i into a *ConfigError if a setting causes it.
+func (m *Manager) explain(i int, err error) error { return configError(m.quorum.Nodes[i].Explain(err)) }
+
+// quorumError returns the error for an operation that was not won.
+func (m *Manager) quorumError(ctx context.Context, op, resource string, outcome error, v vote.Votes) error {
+	if m.ctx.Err() != nil {
+		return ErrClosed
+	}
+	t := v.Tally()
+	return &QuorumError{
+		Op: op, Resource: resource,
+		Yes: t.Yes, No: t.No, Failed: t.Failed, Total: t.Total,
+		outcome: outcome, ctxErr: ctx.Err(), nodes: m.nodeErrors(v),
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // An extension is the argument of Extend (to) or of ExtendBy (by).
@@ -111,57 +112,57 @@ func (m *Manager) confirm(ctx context.Context, c confirmation) error {
 	// The last part of the context's time is kept for the repair. The first round can still win during that.
 	end, bounded := ctx.Deadline()
 	untilRepair := time.Until(end) - min(time.Until(end)/2, maxRepairReserve)
-	cutShort := bounded && untilRepair < timeout.deciding
+	cutShort := bounded && untilRepair < timeout.Deciding
 	if cutShort {
-		timeout.deciding = untilRepair
+		timeout.Deciding = untilRepair
 	}
-	deadline := c.start.Add(max(2*timeout.straggler, min(maxRepairTime, c.lock.Remaining()/2)))
-	var first *round
-	for backoff := minRoundTrip; ; backoff = min(2*backoff, maxRepairBackoff) {
-		r := m.quorum.run(ctx, m.quorum.holderCalls, c.nodeOp(), timeout, tally.decided)
+	deadline := c.start.Add(max(2*timeout.Straggler, min(maxRepairTime, c.lock.Remaining()/2)))
+	var first *vote.Round
+	for backoff := vote.MinRoundTrip; ; backoff = min(2*backoff, maxRepairBackoff) {
+		r := m.quorum.Run(ctx, m.quorum.HolderCalls, c.nodeOp(), timeout, vote.Tally.Decided)
 		first = cmp.Or(first, r)
-		if !r.count().rejected() && first.countLateVotes().won() {
+		if !r.Tally().Rejected() && first.CountLateVotes().Won() {
 			r = first
 		}
 		err := m.conclude(ctx, c, r)
-		mayStillWin := allowsRepair(c.lock, r.count()) || cutShort && r.count().divided() && r.count().timedOut
-		outOfTime := backoff > minRoundTrip && time.Now().After(deadline) // the first repair always gets its round
+		mayStillWin := allowsRepair(c.lock, r.Tally()) || cutShort && r.Tally().Divided() && r.Tally().TimedOut
+		outOfTime := backoff > vote.MinRoundTrip && time.Now().After(deadline) // the first repair always gets its round
 		if err == nil || !mayStillWin || !c.lock.Valid() || outOfTime {
 			return err
 		}
-		if r.count().timedOut { // the silent nodes have had their time
-			timeout.deciding = 0
+		if r.Tally().TimedOut { // the silent nodes have had their time
+			timeout.Deciding = 0
 		}
 		// A contender's failing attempt may occupy a node for a moment.
-		if !m.quorum.sleep(ctx, 1+jitter(backoff), nil) {
+		if !m.quorum.Sleep(ctx, 1+vote.Jitter(backoff), nil) {
 			return err
 		}
 	}
 }
 
 // conclude applies the votes on a confirmation to its lock: it extends, ends or repairs it.
-func (m *Manager) conclude(ctx context.Context, c confirmation, r *round) error {
+func (m *Manager) conclude(ctx context.Context, c confirmation, r *vote.Round) error {
 	l := c.lock
-	t := r.count()
-	if t.won() && c.ttl > 0 {
+	t := r.Tally()
+	if t.Won() && c.ttl > 0 {
 		l.lease.extend(m.validUntil(l, c.start, c.ttl))
 		m.scheduleIn(l, m.nextRenewal(l))
 	}
-	if t.won() {
-		l.lease.noteWon(r.op.Round)
+	if t.Won() {
+		l.lease.noteWon(r.Op.Round)
 	}
 	if allowsRepair(l, t) {
 		m.repairAfter(l, r)
 	}
 	switch {
-	case t.won():
+	case t.Won():
 		return l.Err()
-	case !t.rejected():
-		return m.quorum.newError(ctx, c.op, l.Resource(), ErrNoQuorum, r.votes())
+	case !t.Rejected():
+		return m.quorumError(ctx, c.op, l.Resource(), ErrNoQuorum, r.Votes())
 	}
 	m.lose(l, ErrLost)
 	if err := l.Err(); !errors.Is(err, ErrLost) {
 		return err // the lock had already ended, which explains the votes
 	}
-	return m.quorum.newError(ctx, c.op, l.Resource(), ErrLost, r.votes())
+	return m.quorumError(ctx, c.op, l.Resource(), ErrLost, r.Votes())
 }

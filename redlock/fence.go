@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // Each node issues fencing tokens from its own counter. A lock takes the highest one that it was
@@ -13,7 +14,7 @@ import (
 // higher token.
 
 // highestFence returns the fencing token for a new lock.
-func highestFence(grants votes) (fence uint64) {
+func highestFence(grants vote.Votes) (fence uint64) {
 	for _, r := range grants {
 		if r.Vote == node.Yes {
 			fence = max(fence, r.Fence)
@@ -24,7 +25,7 @@ func highestFence(grants votes) (fence uint64) {
 
 // storedFence returns the fencing token of an existing lock. A majority stored it, whereas a node
 // that granted late may have another. If missing nodes leave several candidates, the highest is safe.
-func storedFence(holders votes) uint64 {
+func storedFence(holders vote.Votes) uint64 {
 	count := make(map[uint64]int)
 	missing := 0
 	for _, r := range holders {
@@ -35,7 +36,7 @@ func storedFence(holders votes) uint64 {
 		}
 	}
 	for _, candidate := range slices.Backward(slices.Sorted(maps.Keys(count))) {
-		if count[candidate]+missing >= majority(len(holders)) {
+		if count[candidate]+missing >= vote.Majority(len(holders)) {
 			return candidate
 		}
 	}
@@ -44,24 +45,24 @@ func storedFence(holders votes) uint64 {
 
 // storeFence makes sure that a majority has the fencing token of l. Usually the nodes have all
 // issued the same one, and nothing is sent.
-func (m *Manager) storeFence(ctx context.Context, op string, l *Lock, grants votes) error {
-	if grants.majorityHas(func(r *node.Result) bool { return r.Vote == node.Yes && r.Fence == l.Fence() }) {
+func (m *Manager) storeFence(ctx context.Context, op string, l *Lock, grants vote.Votes) error {
+	if grants.MajorityHas(func(r *node.Result) bool { return r.Vote == node.Yes && r.Fence == l.Fence() }) {
 		return nil
 	}
-	r := newRound(m.quorum)
+	r := m.quorum.NewRound()
 	for i, grant := range grants {
 		switch {
 		case grant.Vote == node.Yes && grant.Fence != l.Fence():
-			r.sendTo(i, new(node.SetFence(l.entry, grant.Fence)))
+			r.SendTo(i, new(node.SetFence(l.entry, grant.Fence)))
 		case grant.Vote == node.Pending:
 			r.Receive(i, node.Failure(grant.Err))
 		default:
 			r.Receive(i, grant)
 		}
 	}
-	t := r.wait(ctx, m.timeoutsFor(l, l.lease.ttl), tally.decided)
-	if left, _ := l.lease.remaining(); !t.won() || left == 0 {
-		return m.quorum.newError(ctx, op, l.Resource(), ErrNoQuorum, r.votes())
+	t := r.Wait(ctx, m.timeoutsFor(l, l.lease.ttl), vote.Tally.Decided)
+	if left, _ := l.lease.remaining(); !t.Won() || left == 0 {
+		return m.quorumError(ctx, op, l.Resource(), ErrNoQuorum, r.Votes())
 	}
 	return nil
 }

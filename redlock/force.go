@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/queue"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // ForceUnlock releases resource, whoever holds it. It reads the tokens on all nodes and releases
@@ -22,24 +22,24 @@ import (
 // ForceUnlock returns nil if a majority of the nodes confirms that the resource is free, and
 // otherwise [ErrNoQuorum]. It does not delete a value that is not a string or has 1024 bytes or more.
 func (m *Manager) ForceUnlock(ctx context.Context, resource string) error {
-	_, err := m.query(ctx, "force unlock", resource, func(key string) votes {
-		failures := newFailureSet(m.quorum)
+	_, err := m.query(ctx, "force unlock", resource, func(key string) vote.Votes {
+		failures := m.quorum.NewFailureSet()
 		keys := m.read(ctx, key)
 		for i, r := range keys {
-			failures.add(i, cmp.Or(r.Err, r.Unreadable, ctx.Err()))
+			failures.Add(i, cmp.Or(r.Err, r.Unreadable, ctx.Err()))
 		}
 		m.deleteTokens(ctx, key, keys, failures)
-		return failures.votes
+		return failures.Votes
 	})
 	return err
 }
 
 // deleteTokens releases key for every token in keys, and reports whether a node deleted it. Each
 // release goes to all nodes, because one that did not reply to the read may have the token too.
-func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, failures *failureSet) (deleted bool) {
+func (m *Manager) deleteTokens(ctx context.Context, key string, keys vote.Votes, failures *vote.FailureSet) (deleted bool) {
 	timeout := m.cfg.timeouts(m.cfg.TTL)
-	if !keys.tally().majorityReplied() { // the read has already waited for them
-		timeout = timeout.atMost(timeout.straggler)
+	if !keys.Tally().MajorityReplied() { // the read has already waited for them
+		timeout = timeout.AtMost(timeout.Straggler)
 	}
 	done := make(map[string]bool)
 	for _, i := range readersFirst(keys) {
@@ -48,32 +48,32 @@ func (m *Manager) deleteTokens(ctx context.Context, key string, keys votes, fail
 			continue
 		}
 		if ctx.Err() != nil {
-			failures.add(i, ctx.Err())
+			failures.Add(i, ctx.Err())
 			continue
 		}
 		done[found.Token] = true
 		op := node.Delete(key, found.Token)
 		returned := new(atomic.Bool)
 		op.TooLate = returned.Load // the token may be used again afterwards
-		r := m.quorum.sendWithHandoff(op, m.queues.Released(queue.ID{Key: key}))
+		r := m.quorum.SendWithHandoff(op, m.queues.Released(queue.ID{Key: key}))
 		if l := m.held.valid(key); l != nil && l.Token() == found.Token {
 			m.lose(l, ErrLost)
 		}
 		if isReadersMarker(found) {
 			m.dropReaders(ctx, key, timeout)
 		}
-		if r.wait(ctx, timeout, tally.complete).yes > 0 {
+		if r.Wait(ctx, timeout, vote.Tally.Complete).Yes > 0 {
 			deleted = true
 		}
 		returned.Store(true)
-		failures.addAll(r.votes())
+		failures.AddAll(r.Votes())
 	}
 	return deleted
 }
 
 // readersFirst returns the indexes of keys, with the readers' marker before the tokens. All readers have
 // the same marker, so a later deletion would also hit those that were let in by the release of a token.
-func readersFirst(keys votes) []int {
+func readersFirst(keys vote.Votes) []int {
 	var markers, others []int
 	for i, found := range keys {
 		if isReadersMarker(found) {
@@ -86,11 +86,11 @@ func readersFirst(keys votes) []int {
 }
 
 // dropReaders follows the deletion of the readers' marker, which has ended them all. It removes what is left.
-func (m *Manager) dropReaders(ctx context.Context, key string, timeout timeouts) {
+func (m *Manager) dropReaders(ctx context.Context, key string, timeout vote.Timeouts) {
 	for _, l := range m.held.readersOf(key) {
 		m.lose(l, ErrLost)
 	}
-	m.quorum.send(node.DropReaders(key)).wait(ctx, timeout, tally.complete)
+	m.quorum.Send(node.DropReaders(key)).Wait(ctx, timeout, vote.Tally.Complete)
 }
 
 const (
@@ -123,25 +123,25 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
 
-	failures := newFailureSet(m.quorum)
+	failures := m.quorum.NewFailureSet()
 	removed := m.deleteAll(ctx, m.scan(ctx, keyPrefix, failures), failures)
-	err := cmp.Or(m.quorum.failures(failures.votes).ErrorOrNil(), ctx.Err())
-	if !failures.votes.tally().won() {
-		err = m.quorum.newError(ctx, op, prefix, ErrNoQuorum, failures.votes)
+	err := cmp.Or(m.nodeErrors(failures.Votes).ErrorOrNil(), ctx.Err())
+	if !failures.Votes.Tally().Won() {
+		err = m.quorumError(ctx, op, prefix, ErrNoQuorum, failures.Votes)
 	}
 	return removed, m.wrapError(ctx, op, prefix, err)
 }
 
 // scan returns the possible lock keys with the given prefix on any node.
-func (m *Manager) scan(ctx context.Context, prefix string, failures *failureSet) []string {
-	reached := m.quorum.runOnAll(ctx, node.Ping(), fixedTimeout(scanPingTimeout))
+func (m *Manager) scan(ctx context.Context, prefix string, failures *vote.FailureSet) []string {
+	reached := m.quorum.RunOnAll(ctx, node.Ping(), vote.FixedTimeout(scanPingTimeout))
 	if ctx.Err() != nil {
 		return nil
 	}
-	failures.addAll(reached)
-	byNode := make([][]string, len(m.quorum.nodes))
+	failures.AddAll(reached)
+	byNode := make([][]string, len(m.quorum.Nodes))
 	var scans errgroup.Group
-	for i, n := range m.quorum.nodes {
+	for i, n := range m.quorum.Nodes {
 		if reached[i].Vote != node.Yes {
 			continue
 		}
@@ -149,7 +149,7 @@ func (m *Manager) scan(ctx context.Context, prefix string, failures *failureSet)
 			keys, err := n.Scan(ctx, prefix)
 			byNode[i] = keys
 			if ctx.Err() == nil {
-				failures.add(i, err)
+				failures.Add(i, err)
 			}
 			return nil
 		})
@@ -164,7 +164,7 @@ func (m *Manager) scan(ctx context.Context, prefix string, failures *failureSet)
 }
 
 // deleteAll force-unlocks keys, and returns how many it removed from at least one node.
-func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *failureSet) int {
+func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.FailureSet) int {
 	var removed atomic.Int64
 	var deletes errgroup.Group
 	deletes.SetLimit(maxParallelForce)
@@ -173,42 +173,18 @@ func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *failur
 			break
 		}
 		deletes.Go(func() error {
-			ofKey := newFailureSet(m.quorum)
+			ofKey := m.quorum.NewFailureSet()
 			found := m.read(ctx, key)
-			ofKey.addAll(found)
+			ofKey.AddAll(found)
 			if m.deleteTokens(ctx, key, found, ofKey) {
 				removed.Add(1)
 			}
 			if ctx.Err() == nil { // else the nodes are not to blame
-				failures.addAll(ofKey.votes)
+				failures.AddAll(ofKey.Votes)
 			}
 			return nil
 		})
 	}
 	_ = deletes.Wait()
 	return int(removed.Load())
-}
-
-// A failureSet keeps each node's first error over several rounds. A node without one votes yes.
-type failureSet struct {
-	mu    sync.Mutex
-	votes votes // guarded by mu while errors are being added
-}
-
-func newFailureSet(q *quorum) *failureSet {
-	return &failureSet{votes: slices.Repeat(votes{{Vote: node.Yes}}, len(q.nodes))}
-}
-
-func (s *failureSet) add(i int, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if err != nil && s.votes[i].Err == nil {
-		s.votes[i] = node.Failure(err)
-	}
-}
-
-func (s *failureSet) addAll(v votes) {
-	for i, r := range v {
-		s.add(i, r.Err)
-	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const (
@@ -28,11 +29,11 @@ func (m *Manager) Admit(ctx context.Context) error {
 	defer m.calls.Leave()
 	ping := node.Reconnect(new(node.Ping()))
 	admitted := m.admitReachable(ctx)
-	timeout := m.cfg.timeouts(m.cfg.TTL).atMost(admitTimeout) // the ping waits for a node that has gone down
-	allVote := func(t tally) bool { return t.yes >= admitted || t.complete() }
+	timeout := m.cfg.timeouts(m.cfg.TTL).AtMost(admitTimeout) // the ping waits for a node that has gone down
+	allVote := func(t vote.Tally) bool { return t.Yes >= admitted || t.Complete() }
 	for start := time.Now(); time.Since(start) < admitTimeout; {
-		voting := m.quorum.run(ctx, m.quorum.newCalls, ping, timeout, allVote).count().yes
-		if voting >= admitted || !m.quorum.sleep(ctx, admitPoll, nil) {
+		voting := m.quorum.Run(ctx, m.quorum.NewCalls, ping, timeout, allVote).Tally().Yes
+		if voting >= admitted || !m.quorum.Sleep(ctx, admitPoll, nil) {
 			break
 		}
 	}
@@ -43,8 +44,8 @@ func (m *Manager) Admit(ctx context.Context) error {
 func (m *Manager) admitReachable(ctx context.Context) int {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r := newRound(m.quorum)
-	for i, n := range m.quorum.nodes {
+	r := m.quorum.NewRound()
+	for i, n := range m.quorum.Nodes {
 		m.tasks.Go(func() { // a user's client may ignore ctx
 			result := &node.Result{Vote: node.Yes}
 			if err := n.Admit(ctx); err != nil {
@@ -53,5 +54,5 @@ func (m *Manager) admitReachable(ctx context.Context) int {
 			r.Receive(i, result)
 		})
 	}
-	return r.wait(ctx, fixedTimeout(admitTimeout), tally.complete).yes
+	return r.Wait(ctx, vote.FixedTimeout(admitTimeout), vote.Tally.Complete).Yes
 }

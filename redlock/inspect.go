@@ -7,16 +7,17 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // Inspect reports who holds resource, by majority and for each node, and who is waiting for it. It waits
 // briefly for a slow minority; see [Config.NodeTimeout]. If the missing replies could change
 // [State.Locked], it returns the partial state together with [ErrNoQuorum].
 func (m *Manager) Inspect(ctx context.Context, resource string) (state State, err error) {
-	state.Locked, err = m.query(ctx, "inspect", resource, func(key string) votes {
+	state.Locked, err = m.query(ctx, "inspect", resource, func(key string) vote.Votes {
 		keys := m.read(ctx, key)
 		state = m.newState(resource, keys)
-		if keys.tally().majorityReplied() {
+		if keys.Tally().MajorityReplied() {
 			state.Waiters, state.Waiting = m.listOwners(ctx, node.Waiters(key))
 		}
 		if state.Shared {
@@ -28,29 +29,29 @@ func (m *Manager) Inspect(ctx context.Context, resource string) (state State, er
 }
 
 // read returns each node's view of key.
-func (m *Manager) read(ctx context.Context, key string) votes {
-	return m.quorum.runOnAll(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
+func (m *Manager) read(ctx context.Context, key string) vote.Votes {
+	return m.quorum.RunOnAll(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
 }
 
 // listOwners returns the owners of the first waiters or readers that op lists, and the number of all.
 // It returns none if no majority of the nodes replies.
 func (m *Manager) listOwners(ctx context.Context, op node.Op) (owners []string, total int) {
-	r := m.quorum.send(op)
-	if !r.wait(ctx, m.adviceTimeouts(), tally.decided).won() {
+	r := m.quorum.Send(op)
+	if !r.Wait(ctx, m.adviceTimeouts(), vote.Tally.Decided).Won() {
 		return nil, 0
 	}
-	lists := slices.DeleteFunc(r.votes(), func(r *node.Result) bool { return r.Vote != node.Yes })
+	lists := slices.DeleteFunc(r.Votes(), func(r *node.Result) bool { return r.Vote != node.Yes })
 	slices.SortFunc(lists, func(a, b *node.Result) int { return cmp.Compare(a.Advice.Waiting, b.Advice.Waiting) })
 	typical := lists[len(lists)/2].Advice
 	return typical.Owners, typical.Waiting
 }
 
-func (m *Manager) newState(resource string, keys votes) State {
+func (m *Manager) newState(resource string, keys vote.Votes) State {
 	state := State{Resource: resource, Nodes: make([]NodeState, len(keys))}
 	for i, key := range keys {
 		n := &state.Nodes[i]
-		n.Node = m.quorum.nodes[i].Name()
-		n.Err = cmp.Or(m.quorum.explain(i, key.Err), key.Unreadable)
+		n.Node = m.quorum.Nodes[i].Name()
+		n.Err = cmp.Or(m.explain(i, key.Err), key.Unreadable)
 		if !key.Exists || n.Err != nil {
 			continue
 		}
@@ -60,7 +61,7 @@ func (m *Manager) newState(resource string, keys votes) State {
 			n.Owner, _ = node.Owner(key.Token)
 		}
 		n.Remaining = key.TTL
-		if holders := holdersOf(keys, key.Token); holders.tally().won() {
+		if holders := holdersOf(keys, key.Token); holders.Tally().Won() {
 			state.Shared = n.Shared
 			state.Token = n.Token
 			state.Owner = n.Owner
@@ -72,7 +73,7 @@ func (m *Manager) newState(resource string, keys votes) State {
 }
 
 // holdersOf turns the results of a read into votes on whether the key holds token.
-func holdersOf(keys votes, token string) votes {
+func holdersOf(keys vote.Votes, token string) vote.Votes {
 	holders := slices.Clone(keys)
 	for i, key := range keys {
 		switch {
@@ -87,7 +88,7 @@ func holdersOf(keys votes, token string) votes {
 
 // majorityTTL returns how long a majority keeps the key, or a negative value if it does not expire.
 // A majority of holders must have voted yes.
-func majorityTTL(holders votes) time.Duration {
+func majorityTTL(holders vote.Votes) time.Duration {
 	var expiring, persistent []time.Duration
 	for _, r := range holders {
 		switch {
@@ -100,5 +101,5 @@ func majorityTTL(holders votes) time.Duration {
 	}
 	slices.Sort(expiring)
 	ascending := append(expiring, persistent...)
-	return ascending[len(ascending)-majority(len(holders))]
+	return ascending[len(ascending)-vote.Majority(len(holders))]
 }

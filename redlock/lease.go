@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/timers"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // A lease is a lock's validity and the state of its renewal. It does no I/O.
@@ -29,7 +30,7 @@ type lease struct {
 	rounds, lastWon  uint32        // of confirmation; the acquire is round 0
 	until            time.Time     // zero if the lock does not expire
 	cause            error         // why the lock has ended, or nil
-	renewal          *round        // the renewal in flight, or nil
+	renewal          *vote.Round   // the renewal in flight, or nil
 	activityEnded    chan struct{} // created for the first waiter
 	lifetime         *lifetime     // created on demand
 }
@@ -150,13 +151,13 @@ func (ls *lease) finish(a activity) {
 	}
 }
 
-func (ls *lease) setRenewal(r *round) {
+func (ls *lease) setRenewal(r *vote.Round) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.renewal = r
 }
 
-func (ls *lease) renewalInFlight() *round {
+func (ls *lease) renewalInFlight() *vote.Round {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return ls.renewal
@@ -200,4 +201,13 @@ func (m *Manager) age(l *Lock, t time.Time) time.Duration {
 // atMaxHold reports whether the validity of l has reached the limit set by WithMaxHold.
 func (m *Manager) atMaxHold(l *Lock) bool {
 	return !l.entry.NoExpiry && m.age(l, l.Until()) >= l.lease.maxHold
+}
+
+// timeoutsFor returns the timeouts for ttl, limited to the remaining validity of l. Half of that
+// is kept for repairing the lock if the nodes that would decide the round stay silent.
+func (m *Manager) timeoutsFor(l *Lock, ttl time.Duration) vote.Timeouts {
+	left, _ := l.lease.remaining()
+	t := m.cfg.timeouts(ttl).AtMost(left)
+	t.Deciding = min(t.Deciding, left/2)
+	return t
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // A Listing is the result of [Manager.List]. It contains no token and no other value of a key.
@@ -94,7 +95,7 @@ type lister struct {
 	prefix    string
 	maxOthers int // see [node.Node.FindLocks]
 
-	failures *failureSet
+	failures *vote.FailureSet
 	silent   []atomic.Bool // by node: it gets no more reads, each of which would wait for it
 }
 
@@ -114,39 +115,39 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
 
-	l.failures = newFailureSet(m.quorum)
-	l.silent = make([]atomic.Bool, len(m.quorum.nodes))
+	l.failures = m.quorum.NewFailureSet()
+	l.silent = make([]atomic.Bool, len(m.quorum.Nodes))
 	found := l.find(ctx)
 	listing := Listing{Locks: l.describeAll(ctx, found.Keys), Skipped: found.Skipped}
 	if err := cmp.Or(ctx.Err(), m.ctx.Err()); err != nil {
 		return Listing{}, m.wrapError(ctx, op, l.prefix, err)
 	}
-	for i, r := range l.failures.votes {
+	for i, r := range l.failures.Votes {
 		if r.Err != nil {
-			failure := &NodeError{Node: m.quorum.nodes[i].Name(), Err: m.quorum.explain(i, r.Err)}
+			failure := &NodeError{Node: m.quorum.Nodes[i].Name(), Err: m.explain(i, r.Err)}
 			listing.Failed = append(listing.Failed, failure)
 		}
 	}
-	if !l.failures.votes.tally().won() {
-		return listing, m.quorum.newError(ctx, op, l.prefix, ErrNoQuorum, l.failures.votes)
+	if !l.failures.Votes.Tally().Won() {
+		return listing, m.quorumError(ctx, op, l.prefix, ErrNoQuorum, l.failures.Votes)
 	}
 	return listing, nil
 }
 
 // timeouts has no shorter wait for a slow minority, which would be reported as failed.
-func (l *lister) timeouts() timeouts {
+func (l *lister) timeouts() vote.Timeouts {
 	limit := max(scanPingTimeout, l.m.cfg.NodeTimeout)
-	return fixedTimeout(limit)
+	return vote.FixedTimeout(limit)
 }
 
 // find scans the nodes that are up, and merges their candidates.
 func (l *lister) find(ctx context.Context) node.Candidates {
 	q := l.m.quorum
-	reached := q.runOnAll(ctx, node.Ping(), l.timeouts())
-	l.failures.addAll(reached)
-	byNode := make([]node.Candidates, len(q.nodes))
+	reached := q.RunOnAll(ctx, node.Ping(), l.timeouts())
+	l.failures.AddAll(reached)
+	byNode := make([]node.Candidates, len(q.Nodes))
 	var scans errgroup.Group
-	for i, n := range q.nodes {
+	for i, n := range q.Nodes {
 		if reached[i].Vote != node.Yes {
 			l.silent[i].Store(true)
 			continue
@@ -154,7 +155,7 @@ func (l *lister) find(ctx context.Context) node.Candidates {
 		scans.Go(func() error {
 			var err error
 			byNode[i], err = n.FindLocks(ctx, l.m.cfg.KeyPrefix+l.prefix, l.maxOthers)
-			l.failures.add(i, err)
+			l.failures.Add(i, err)
 			return nil
 		})
 	}
@@ -197,19 +198,19 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []List
 }
 
 // read returns each node's view of key.
-func (l *lister) read(ctx context.Context, key string) votes {
-	r := newRound(l.m.quorum)
-	r.op = node.Read(key, "")
+func (l *lister) read(ctx context.Context, key string) vote.Votes {
+	r := l.m.quorum.NewRound()
+	r.Op = node.Read(key, "")
 	for i := range l.silent {
 		if l.silent[i].Load() {
 			r.Receive(i, &node.Result{Vote: node.No})
 		} else {
-			r.sendTo(i, &r.op)
+			r.SendTo(i, &r.Op)
 		}
 	}
-	r.wait(ctx, l.timeouts(), tally.complete)
-	keys := r.votes()
-	l.failures.addAll(keys)
+	r.Wait(ctx, l.timeouts(), vote.Tally.Complete)
+	keys := r.Votes()
+	l.failures.AddAll(keys)
 	for i, result := range keys {
 		if result.Vote == node.Failed {
 			l.silent[i].Store(true)
@@ -218,12 +219,12 @@ func (l *lister) read(ctx context.Context, key string) votes {
 	return keys
 }
 
-func (l *lister) describe(resource string, keys votes) ListedLock {
-	lock := ListedLock{Resource: resource, Locked: keys.tally().won()}
+func (l *lister) describe(resource string, keys vote.Votes) ListedLock {
+	lock := ListedLock{Resource: resource, Locked: keys.Tally().Won()}
 	var token string
 	for _, key := range keys {
 		holds := func(r *node.Result) bool { return r.Holds(key.Token) }
-		if n := keys.count(holds); holds(key) && n > lock.Nodes {
+		if n := keys.Count(holds); holds(key) && n > lock.Nodes {
 			lock.Nodes = n
 			token = key.Token
 		}
@@ -232,7 +233,7 @@ func (l *lister) describe(resource string, keys votes) ListedLock {
 		return lock
 	}
 	holders := holdersOf(keys, token)
-	if holders.tally().won() {
+	if holders.Tally().Won() {
 		lock.Remaining = majorityTTL(holders)
 	} else {
 		lock.Remaining = longestLived(holders).TTL
@@ -255,7 +256,7 @@ func (l *lister) describe(resource string, keys votes) ListedLock {
 var isDefaultOwner = regexp.MustCompile(`^[\w.-]+:[1-9]\d{0,9}( \(.+\))?$`).MatchString
 
 // longestLived returns the yes vote whose key expires last. There must be one.
-func longestLived(holders votes) (longest *node.Result) {
+func longestLived(holders vote.Votes) (longest *node.Result) {
 	for _, r := range holders {
 		switch {
 		case r.Vote != node.Yes:

@@ -10,11 +10,14 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/queue"
 	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/tasks"
+	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
@@ -34,7 +37,7 @@ type Manager struct {
 	log       *slog.Logger
 	hooks     Hooks
 	events    *tasks.Events
-	quorum    *quorum
+	quorum    *vote.Quorum
 	held      *lockTable
 	queues    *queue.Client
 	waiters   *wait.Room
@@ -44,6 +47,9 @@ type Manager struct {
 
 	tokensInUse  sync.Map // see acquisition.reserveToken
 	permitClaims permits.Claims
+
+	// These limit the keys in the surveys of permits. Those of waiters must not delay those of new callers.
+	newSurveys, waiterSurveys *semaphore.Weighted
 
 	ctx    context.Context // canceled when Close starts
 	cancel context.CancelFunc
@@ -79,6 +85,9 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 		held:      newLockTable(),
 		closed:    make(chan struct{}),
 		calls:     tasks.NewCalls(),
+
+		newSurveys:    semaphore.NewWeighted(maxSurveyedKeys),
+		waiterSurveys: semaphore.NewWeighted(maxSurveyedKeys),
 	}
 	for i, opt := range opts {
 		if opt == nil {
@@ -92,11 +101,11 @@ func New(cfg Config, opts ...Option) (*Manager, error) {
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.events = tasks.NewEvents(&m.tasks)
 	m.scheduler = newScheduler()
-	m.quorum = newQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
-	m.queues = queue.NewClient(m.quorum.nodes, cfg.Owner)
+	m.quorum = vote.NewQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
+	m.queues = queue.NewClient(m.quorum.Nodes, cfg.Owner)
 	m.waiters = m.newRoom()
 	m.sweeper = newSweeper(m)
-	m.finalizer = &finalizer{nodes: m.quorum.nodes, scheduler: m.scheduler}
+	m.finalizer = &finalizer{nodes: m.quorum.Nodes, scheduler: m.scheduler}
 	for i := range cfg.Nodes {
 		if cfg.Nodes[i].ImplicitHost {
 			m.log.Warn("redlock: no host is configured, so localhost is used; locks may not exclude other machines",
@@ -167,8 +176,8 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 // IsLocked reports whether resource is locked on a majority of the nodes, by anyone. It returns
 // [ErrNoQuorum] if the missing replies could change the answer.
 func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, err error) {
-	return m.query(ctx, "is locked", resource, func(key string) votes {
-		return m.quorum.run(ctx, m.quorum.newCalls, node.Exists(key), m.cfg.timeouts(m.cfg.TTL), tally.decided).votes()
+	return m.query(ctx, "is locked", resource, func(key string) vote.Votes {
+		return m.quorum.Run(ctx, m.quorum.NewCalls, node.Exists(key), m.cfg.timeouts(m.cfg.TTL), vote.Tally.Decided).Votes()
 	})
 }
 
@@ -188,12 +197,12 @@ func (m *Manager) Ping(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("redlock: ping: %w", err)
 	}
-	v := m.quorum.runOnAll(ctx, node.Ping(), m.cfg.timeouts(m.cfg.TTL))
-	if misconfigured, ok := errors.AsType[*ConfigError](m.quorum.failures(v).ErrorOrNil()); ok && m.ctx.Err() == nil {
+	v := m.quorum.RunOnAll(ctx, node.Ping(), m.cfg.timeouts(m.cfg.TTL))
+	if misconfigured, ok := errors.AsType[*ConfigError](m.nodeErrors(v).ErrorOrNil()); ok && m.ctx.Err() == nil {
 		return misconfigured
 	}
-	if !v.tally().won() {
-		return m.quorum.newError(ctx, "ping", "", ErrNoQuorum, v)
+	if !v.Tally().Won() {
+		return m.quorumError(ctx, "ping", "", ErrNoQuorum, v)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // ForEachMaster calls f concurrently for each server that stores locks: the server at a node's address, the
@@ -29,15 +30,15 @@ func (m *Manager) ForEachMaster(ctx context.Context, f func(node string, client 
 	defer cancel()
 	defer context.AfterFunc(m.ctx, cancel)()
 
-	m.quorum.runOnAll(ctx, node.Ping(), fixedTimeout(scanPingTimeout)) // detects a cluster
-	failures := newFailureSet(m.quorum)
+	m.quorum.RunOnAll(ctx, node.Ping(), vote.FixedTimeout(scanPingTimeout)) // detects a cluster
+	failures := m.quorum.NewFailureSet()
 	var visits errgroup.Group
-	for i, n := range m.quorum.nodes {
+	for i, n := range m.quorum.Nodes {
 		visits.Go(func() error {
-			failures.add(i, n.ForEachMaster(ctx, func(client redis.UniversalClient) error { return f(n.Name(), client) }))
+			failures.Add(i, n.ForEachMaster(ctx, func(client redis.UniversalClient) error { return f(n.Name(), client) }))
 			return nil
 		})
 	}
 	_ = visits.Wait()
-	return m.wrapError(ctx, "for each master", "", m.quorum.failures(failures.votes).ErrorOrNil())
+	return m.wrapError(ctx, "for each master", "", m.nodeErrors(failures.Votes).ErrorOrNil())
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/settings"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const defaultConnectTimeout = 2 * time.Second
@@ -29,7 +30,7 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 			RestartGuard:   wholeMilliseconds(m.cfg.RestartGuard),
 			ReplicaTimeout: m.cfg.replicaTimeout(),
 			ReplyTimeout:   max(time.Second, 4*m.cfg.NodeTimeout),
-			LookupWait:     min(m.cfg.timeouts(m.cfg.TTL).majority/2, maxStragglerWait),
+			LookupWait:     min(m.cfg.timeouts(m.cfg.TTL).Majority/2, vote.MaxStragglerWait),
 			Registry:       registry,
 			Alone:          len(m.cfg.Nodes) == 1,
 			Log: func(level slog.Level, msg string, args ...any) {
@@ -99,4 +100,12 @@ func (m *Manager) reportNode(e NodeEvent) {
 	if hook != nil {
 		m.events.Add(func() { hook(e) })
 	}
+}
+
+const maxReplicaWait = 500 * time.Millisecond
+
+// replicaTimeout returns the timeout of WAIT. A write may have to wait for the previous WAIT and
+// for its own, and its caller should still learn the cause before it times out.
+func (c *Config) replicaTimeout() time.Duration {
+	return cmp.Or(c.NodeTimeout*3/4, min(c.timeouts(c.TTL).Majority*3/8, maxReplicaWait))
 }

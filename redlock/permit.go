@@ -8,6 +8,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/permits"
+	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
@@ -104,12 +105,12 @@ func (p *permitPool) leave(spare []int) {
 
 func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	q := p.a.m.quorum
-	room := q.newSurveys
+	room := p.a.m.newSurveys
 	if p.attempt.First {
-		room = q.waiterSurveys
+		room = p.a.m.waiterSurveys
 	}
-	if p.attempt.First && q.any((*node.Node).Sharded) {
-		q.sleep(p.ctx, time.Duration(len(candidates))*shardedSurveyPace, nil)
+	if p.attempt.First && q.Any((*node.Node).Sharded) {
+		q.Sleep(p.ctx, time.Duration(len(candidates))*shardedSurveyPace, nil)
 	}
 	size := int64(len(candidates))
 	switch {
@@ -127,17 +128,17 @@ func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	for i, permit := range candidates {
 		keys[i] = permits.Key(p.a.opts.key, permit)
 	}
-	r := newRound(q)
-	for _, n := range q.nodes {
+	r := q.NewRound()
+	for _, n := range q.Nodes {
 		n.Survey(keys, r)
 	}
 	timeout := p.a.m.adviceTimeouts()
-	r.wait(p.ctx, timeout, tally.decided)
-	free, unknown, undecided := classifyPermits(candidates, r.votes())
+	r.Wait(p.ctx, timeout, vote.Tally.Decided)
+	free, unknown, undecided := classifyPermits(candidates, r.Votes())
 	if len(free) == 0 && undecided {
-		roundTrip := max(time.Since(r.start), minSurveyWait)
-		q.sleep(p.ctx, min(roundTrip, timeout.straggler), r.reached(tally.complete, make(chan struct{}, 1)))
-		free, unknown, _ = classifyPermits(candidates, r.votes())
+		roundTrip := max(time.Since(r.Start), minSurveyWait)
+		q.Sleep(p.ctx, min(roundTrip, timeout.Straggler), r.Reached(vote.Tally.Complete))
+		free, unknown, _ = classifyPermits(candidates, r.Votes())
 	}
 	return free, unknown
 }
@@ -147,8 +148,8 @@ const minSurveyWait = 5 * time.Millisecond
 
 // classifyPermits returns the permits that are free on a majority, and those about which no majority has
 // replied. It also reports whether the pending votes could make another one free.
-func classifyPermits(candidates []int, surveys votes) (free, unknown []int, undecided bool) {
-	quorum, pending := majority(len(surveys)), surveys.tally().pending()
+func classifyPermits(candidates []int, surveys vote.Votes) (free, unknown []int, undecided bool) {
+	quorum, pending := vote.Majority(len(surveys)), surveys.Tally().Pending()
 	for i, permit := range candidates {
 		var states [node.KeyExists + 1]int
 		for _, r := range surveys {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // A lock ends in this process first, and then on the nodes. Unlock and Close release it. If it has
@@ -32,7 +33,7 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 		select {
 		case <-busy:
 		case <-ctx.Done():
-			if m.quorum.sleep(context.Background(), maxStragglerWait, busy) {
+			if m.quorum.Sleep(context.Background(), vote.MaxStragglerWait, busy) {
 				return fmt.Errorf("%w: another Unlock is still waiting for the nodes", ErrNoQuorum)
 			}
 		}
@@ -47,35 +48,35 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 	if l.chosen != nil {
 		return l.chosen.release(ctx)
 	}
-	return m.concludeRelease(ctx, l, retryOnce(ctx, func() *round {
+	return m.concludeRelease(ctx, l, vote.RetryOnce(ctx, func() *vote.Round {
 		defer m.leaveRelease(m.enterRelease(ctx))
-		return m.releaseAndWait(ctx, l, node.Release(l.entry), tally.decided)
+		return m.releaseAndWait(ctx, l, node.Release(l.entry), vote.Tally.Decided)
 	}))
 }
 
 // releaseAndWait is like sendRelease, and waits until the condition holds.
-func (m *Manager) releaseAndWait(ctx context.Context, l *Lock, op node.Op, until func(tally) bool) *round {
+func (m *Manager) releaseAndWait(ctx context.Context, l *Lock, op node.Op, until func(vote.Tally) bool) *vote.Round {
 	r := m.sendRelease(l, op)
 	timeout := m.releaseTimeouts(l)
 	// The process may exit next, or acquire again. By then it must have woken the waiters, and know of them.
-	if r.wait(ctx, timeout, until).majorityReplied() && r.handoff != nil {
-		m.quorum.sleep(context.Background(), timeout.straggler, r.handoff.Done())
+	if r.Wait(ctx, timeout, until).MajorityReplied() && r.Handoff != nil {
+		m.quorum.Sleep(context.Background(), timeout.Straggler, r.Handoff.Done())
 	}
 	if !l.entry.Shared { // the nodes keep a reader from passing a waiter
-		m.waiters.Notified(l.entry.Key, l.turn, r.subscribers())
+		m.waiters.Notified(l.entry.Key, l.turn, r.Subscribers())
 	}
 	return r
 }
 
 // concludeRelease returns the result of Unlock.
-func (m *Manager) concludeRelease(ctx context.Context, l *Lock, r *round) error {
+func (m *Manager) concludeRelease(ctx context.Context, l *Lock, r *vote.Round) error {
 	l.entry.Unreserve()
-	switch t := r.count(); {
-	case t.rejected() && keysOutstanding(l): // else the keys have merely expired meanwhile
-		return m.quorum.newError(ctx, "unlock", l.Resource(), ErrLost, r.votes())
-	case !t.majorityReplied():
+	switch t := r.Tally(); {
+	case t.Rejected() && keysOutstanding(l): // else the keys have merely expired meanwhile
+		return m.quorumError(ctx, "unlock", l.Resource(), ErrLost, r.Votes())
+	case !t.MajorityReplied():
 		l.entry.Reserve(l.Until())
-		return m.quorum.newError(ctx, "unlock", l.Resource(), ErrNoQuorum, r.votes())
+		return m.quorumError(ctx, "unlock", l.Resource(), ErrNoQuorum, r.Votes())
 	}
 	l.lease.released = true
 	return nil
@@ -90,21 +91,21 @@ func (m *Manager) enterRelease(ctx context.Context) (entered bool) {
 	if ctx.Err() != nil {
 		ctx = context.Background()
 	}
-	return m.quorum.holderCalls.enter(ctx) == nil
+	return m.quorum.HolderCalls.Enter(ctx) == nil
 }
 
 func (m *Manager) leaveRelease(entered bool) {
 	if entered {
-		m.quorum.holderCalls.leave()
+		m.quorum.HolderCalls.Leave()
 	}
 }
 
 // sendRelease sends the release of an ended lock, and then wakes the next waiter.
-func (m *Manager) sendRelease(l *Lock, op node.Op) *round {
+func (m *Manager) sendRelease(l *Lock, op node.Op) *vote.Round {
 	handoff := l.turn.Handoff()
 	// A handoff would overtake a batch, which also knows neither deadlines nor readers.
 	op.Batchable = handoff == nil && op.TooLate == nil && !l.entry.Shared
-	r := m.quorum.sendWithHandoff(op, handoff)
+	r := m.quorum.SendWithHandoff(op, handoff)
 	m.unlist(l)
 	return r
 }
@@ -136,7 +137,7 @@ func (m *Manager) lose(l *Lock, cause error) {
 
 // forget makes sure that this manager never releases the keys of l.
 func (m *Manager) forget(l *Lock) {
-	for _, n := range m.quorum.nodes {
+	for _, n := range m.quorum.Nodes {
 		n.Forget(l.entry)
 	}
 }
@@ -147,4 +148,11 @@ func (m *Manager) unlist(l *Lock) {
 	if !l.entry.Shared { // other readers may remain
 		m.waiters.Ended(l.entry.Key, l.turn)
 	}
+}
+
+// releaseTimeouts returns the timeouts for releasing l.
+func (m *Manager) releaseTimeouts(l *Lock) vote.Timeouts {
+	t := m.cfg.timeouts(l.lease.ttl)
+	t.OutlastCancel = true
+	return t
 }

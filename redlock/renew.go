@@ -8,6 +8,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/timers"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const (
@@ -88,36 +89,36 @@ func (m *Manager) renew(l *Lock) {
 	c := confirmation{lock: l, op: "renew", start: time.Now(), ttl: l.lease.ttl}
 	op := c.nodeOp()
 	op.Background = true
-	r := m.quorum.send(op)
+	r := m.quorum.Send(op)
 	l.lease.setRenewal(r)
 	timeout := m.timeoutsFor(l, c.ttl)
 	if l.lease.outwaited { // and a contender may have made the repair fail
-		timeout.deciding = 0
+		timeout.Deciding = 0
 	}
-	m.scheduleIn(l, max(timeout.deciding, timeout.straggler))
-	r.when(tally.decided, func() { m.finishRenewal(c, r) })
+	m.scheduleIn(l, max(timeout.Deciding, timeout.Straggler))
+	r.When(vote.Tally.Decided, func() { m.finishRenewal(c, r) })
 }
 
 // checkRenewal times out a renewal that the silent nodes would decide, so that the lock can be repaired.
 // By default it waits for anything else as long as the connections live: a late reply is still useful,
 // and a retry would only queue behind it.
-func (m *Manager) checkRenewal(l *Lock, r *round) {
-	mayRepair := r.count().majorityReplied() && isIntact(l) && !m.quorum.any((*node.Node).Answering)
+func (m *Manager) checkRenewal(l *Lock, r *vote.Round) {
+	mayRepair := r.Tally().MajorityReplied() && isIntact(l) && !m.quorum.Any((*node.Node).Answering)
 	if m.cfg.NodeTimeout > 0 || mayRepair {
-		r.timeOut(time.Since(r.start).Round(time.Millisecond))
+		r.TimeOut(time.Since(r.Start).Round(time.Millisecond))
 	} else {
-		m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).straggler)
+		m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).Straggler)
 	}
 }
 
-func (m *Manager) finishRenewal(c confirmation, r *round) {
+func (m *Manager) finishRenewal(c confirmation, r *vote.Round) {
 	l := c.lock
 	l.lease.setRenewal(nil)
-	if !r.count().won() {
+	if !r.Tally().Won() {
 		m.retryRenewal(l)
 	}
 	err := m.conclude(context.Background(), c, r)
-	l.lease.outwaited = err != nil && r.count().timedOut && allowsRepair(l, r.count())
+	l.lease.outwaited = err != nil && r.Tally().TimedOut && allowsRepair(l, r.Tally())
 	l.lease.finish(extending)
 	if hook := m.hooks.Renewed; hook != nil && l.Valid() {
 		e := newLockEvent(context.Background(), l, elapsed(c.start), err)
@@ -137,11 +138,11 @@ func (m *Manager) nextRenewal(l *Lock) time.Duration {
 		return node.MaxTTL
 	}
 	interval := m.cfg.renewInterval(l.lease.ttl)
-	delay := interval - jitter(interval/10)
+	delay := interval - vote.Jitter(interval/10)
 	if !l.entry.NoExpiry && !m.atMaxHold(l) {
 		delay += l.Remaining() - m.cfg.validity(l.lease.ttl) // Extend or Resume may have set another TTL
 	}
-	return min(delay, maxRenewInterval-jitter(min(interval, maxRenewInterval)/5))
+	return min(delay, maxRenewInterval-vote.Jitter(min(interval, maxRenewInterval)/5))
 }
 
 // renewInterval returns [Config.RenewInterval] or its default for ttl.

@@ -1,6 +1,9 @@
 package redlock
 
-import "github.com/redlock-go/redlock/internal/node"
+import (
+	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
+)
 
 // A lock on a bare majority tolerates no failure, so a valid lock is repaired: its key is set on
 // the nodes that lack it. A repaired node counts from the next round on.
@@ -8,26 +11,26 @@ import "github.com/redlock-go/redlock/internal/node"
 // allowsRepair reports whether repair may follow a round. One that was not won allows it if a
 // majority replied, the lock was not found lost, and no node has lost a key that it had confirmed
 // since the last won round. After such a loss, someone else may have held the lock. The
-// round has waited for the other nodes, and dialed those that were down; see round.reopenLocked.
-func allowsRepair(l *Lock, t tally) bool {
-	return t.won() || t.divided() && t.decided() && !t.premature && isIntact(l)
+// round has waited for the other nodes, and dialed those that were down; see reopenLocked in package vote.
+func allowsRepair(l *Lock, t vote.Tally) bool {
+	return t.Won() || t.Divided() && t.Decided() && !t.Premature && isIntact(l)
 }
 
 func isIntact(l *Lock) bool { return !l.entry.LostKeySince(l.lease.lastWonRound()) }
 
 // repairAfter repairs the nodes that lacked the key in round r, including those that reply later.
-func (m *Manager) repairAfter(l *Lock, r *round) {
-	r.observe(func(i int, result *node.Result) {
-		n := m.quorum.nodes[i]
+func (m *Manager) repairAfter(l *Lock, r *vote.Round) {
+	r.Observe(func(i int, result *node.Result) {
+		n := m.quorum.Nodes[i]
 		switch {
 		case result.Vote == node.No, result.Discovered: // a discovered key may have another fencing token
-			m.repair(l, n, r.op.Round)
+			m.repair(l, n, r.Op.Round)
 			m.spreadTo(l, n) // the next round shows whether the repair succeeded
 		case result.Unreachable: // it may have restarted, and have returned during the round
 			m.spreadTo(l, n)
 		case result.Vote == node.Failed && !n.Holds(l.entry):
 			m.spreadTo(l, n)
-		case r.count().yes == len(m.quorum.nodes):
+		case r.Tally().Yes == len(m.quorum.Nodes):
 			l.lease.resetSpreadDelay()
 		}
 	})
@@ -57,20 +60,20 @@ func (m *Manager) spreadTo(l *Lock, n *node.Node) {
 }
 
 // followAcquire aligns the nodes with a lock that has won round r, including those that reply later.
-func (m *Manager) followAcquire(l *Lock, r *round) {
+func (m *Manager) followAcquire(l *Lock, r *vote.Round) {
 	if l.lease.autoRenew || l.Fence() != 0 || l.chosen != nil {
-		r.observe(func(i int, result *node.Result) { m.align(l, m.quorum.nodes[i], result) })
+		r.Observe(func(i int, result *node.Result) { m.align(l, m.quorum.Nodes[i], result) })
 	}
 }
 
 // align corrects a node whose vote on a new lock differed from the majority's.
-func (m *Manager) align(l *Lock, n *node.Node, vote *node.Result) {
-	if vote.SameToken { // an earlier use of the token left this key
+func (m *Manager) align(l *Lock, n *node.Node, result *node.Result) {
+	if result.SameToken { // an earlier use of the token left this key
 		m.repair(l, n, 0)
 	}
-	if vote.Vote != node.Yes {
+	if result.Vote != node.Yes {
 		m.spreadTo(l, n)
-	} else if vote.Fence != l.Fence() {
-		n.Post(node.SetFence(l.entry, vote.Fence))
+	} else if result.Fence != l.Fence() {
+		n.Post(node.SetFence(l.entry, result.Fence))
 	}
 }

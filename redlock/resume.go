@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // Resume takes over the lock that a majority of the nodes has for resource with the given token.
@@ -43,13 +44,13 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 	m := a.m
 	start := time.Now()
 	l := a.newLock(start)
-	for _, n := range m.quorum.nodes {
+	for _, n := range m.quorum.Nodes {
 		n.Protect(l.entry)
 	}
-	keys := m.quorum.runOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
+	keys := m.quorum.RunOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
 	holders := holdersOf(keys, a.opts.token)
 	err = a.restoreValidity(ctx, l, start, holders)
-	if keys.majorityHas(isReadersMarker) && a.isReader(ctx) {
+	if keys.MajorityHas(isReadersMarker) && a.isReader(ctx) {
 		invalid := configErrorf("token", "the resource is held by readers, and a reader cannot be resumed")
 		err = &wrappedError{invalid.Error(), errors.Join(invalid, err)}
 	}
@@ -67,17 +68,17 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 func (a *acquisition) isReader(ctx context.Context) bool {
 	q := a.m.quorum
 	op := node.IsReader(a.opts.key, a.opts.token)
-	return q.run(ctx, q.newCalls, op, a.m.adviceTimeouts(), tally.decided).count().won()
+	return q.Run(ctx, q.NewCalls, op, a.m.adviceTimeouts(), vote.Tally.Decided).Tally().Won()
 }
 
 // restoreValidity sets the validity of l from the TTLs that the nodes reported.
-func (a *acquisition) restoreValidity(ctx context.Context, l *Lock, start time.Time, holders votes) error {
+func (a *acquisition) restoreValidity(ctx context.Context, l *Lock, start time.Time, holders vote.Votes) error {
 	m := a.m
-	switch t := holders.tally(); {
-	case t.rejected():
-		return m.quorum.newError(ctx, "resume", a.opts.resource, ErrNotHeld, holders)
-	case !t.won():
-		return m.quorum.newError(ctx, "resume", a.opts.resource, ErrNoQuorum, holders)
+	switch t := holders.Tally(); {
+	case t.Rejected():
+		return m.quorumError(ctx, "resume", a.opts.resource, ErrNotHeld, holders)
+	case !t.Won():
+		return m.quorumError(ctx, "resume", a.opts.resource, ErrNoQuorum, holders)
 	}
 	ttl := majorityTTL(holders)
 	if ttl < 0 {
@@ -89,13 +90,13 @@ func (a *acquisition) restoreValidity(ctx context.Context, l *Lock, start time.T
 	}
 	l.lease.until = m.validUntil(l, start, min(ttl, m.cfg.maxTTL()))
 	if !before(time.Now(), l.Until()) {
-		return m.quorum.newError(ctx, "resume", a.opts.resource, ErrExpired, holders)
+		return m.quorumError(ctx, "resume", a.opts.resource, ErrExpired, holders)
 	}
 	return nil
 }
 
 // adopt restores the fencing token of l, and makes the manager responsible for its keys.
-func (a *acquisition) adopt(ctx context.Context, l *Lock, holders votes) error {
+func (a *acquisition) adopt(ctx context.Context, l *Lock, holders vote.Votes) error {
 	m := a.m
 	l.entry.Fence = storedFence(holders)
 	if a.opts.fence && l.Fence() == 0 {
@@ -104,14 +105,14 @@ func (a *acquisition) adopt(ctx context.Context, l *Lock, holders votes) error {
 	if err := m.storeFence(ctx, "resume", l, holders); err != nil {
 		return err
 	}
-	for i, n := range m.quorum.nodes {
+	for i, n := range m.quorum.Nodes {
 		l.entry.NoteTTL(holders[i].TTL)
 		n.Adopt(l.entry, holders[i].Vote)
 	}
 	if err := m.hold(l); err != nil {
 		return err
 	}
-	for i, n := range m.quorum.nodes {
+	for i, n := range m.quorum.Nodes {
 		m.align(l, n, holders[i])
 	}
 	return nil

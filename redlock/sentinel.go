@@ -13,6 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/link"
 	"github.com/redlock-go/redlock/internal/link/direct"
 	"github.com/redlock-go/redlock/internal/settings"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const (
@@ -131,7 +132,7 @@ func (s *sentinelResolver) choose(reports []sentinelReport) (best direct.Master)
 		}
 	}
 	// An older epoch is stale, unless a majority reports it because the master was reconfigured.
-	if best.Epoch < s.epoch.Load() && support[best.Address] < majority(len(reports)) {
+	if best.Epoch < s.epoch.Load() && support[best.Address] < vote.Majority(len(reports)) {
 		return direct.Master{}
 	}
 	return best

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const maxToken = 512 // bytes
@@ -70,7 +72,7 @@ func (a *acquisition) awaitPreviousUse(ctx context.Context) error {
 		if previous.Valid() {
 			return fmt.Errorf("%w by this manager", ErrAlreadyHeld)
 		}
-		a.m.quorum.sleep(ctx, minRoundTrip, nil)
+		a.m.quorum.Sleep(ctx, vote.MinRoundTrip, nil)
 	}
 	return ctx.Err()
 }

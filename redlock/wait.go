@@ -11,6 +11,7 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/queue"
+	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
@@ -36,7 +37,9 @@ func (m *Manager) newRoom() *wait.Room {
 	return wait.NewRoom(m.ctx, cfg)
 }
 
-func (m *Manager) adviceTimeouts() timeouts { return m.cfg.timeouts(m.cfg.TTL).atMost(maxAdviceWait) }
+func (m *Manager) adviceTimeouts() vote.Timeouts {
+	return m.cfg.timeouts(m.cfg.TTL).AtMost(maxAdviceWait)
+}
 
 func (o *lockOptions) queue() queue.ID {
 	return queue.ID{Key: o.key, Permits: o.permits, Shared: o.shared}
@@ -93,7 +96,7 @@ func (a *acquisition) mayAwaitOwnToken(ctx context.Context) bool {
 		return false
 	}
 	queues := m.waiters.Contended(o.queue())
-	timeout := m.cfg.timeouts(o.ttl).atMost(min(cmp.Or(o.wait, maxAdviceWait), maxAdviceWait))
+	timeout := m.cfg.timeouts(o.ttl).AtMost(min(cmp.Or(o.wait, maxAdviceWait), maxAdviceWait))
 	return a.everyKey(func(key string) bool {
 		a.key = key
 		if holder := m.held.valid(key); holder != nil {
@@ -102,9 +105,9 @@ func (a *acquisition) mayAwaitOwnToken(ctx context.Context) bool {
 		if !queues && o.permits == 0 {
 			return false
 		}
-		r := m.quorum.send(node.Read(key, ""))
-		r.wait(ctx, timeout, tally.decided)
-		return holdersOf(r.votes(), o.token).tally().won()
+		r := m.quorum.Send(node.Read(key, ""))
+		r.Wait(ctx, timeout, vote.Tally.Decided)
+		return holdersOf(r.Votes(), o.token).Tally().Won()
 	})
 }
 
@@ -153,7 +156,7 @@ func (a *acquisition) tryKey(ctx context.Context, turn *wait.Turn) wait.Outcome 
 	failure, voted := errors.AsType[*QuorumError](err)
 	awaitsOwnKeys := a.inDoubt && a.opts.wait > 0
 	switch {
-	case a.m.interrupted(ctx) && voted && a.last.count().decided():
+	case a.m.interrupted(ctx) && voted && a.last.Tally().Decided():
 		return wait.Outcome{Verdict: wait.Interrupted, Err: err}
 	case a.m.interrupted(ctx):
 		return wait.Outcome{Verdict: wait.Interrupted}
@@ -161,28 +164,28 @@ func (a *acquisition) tryKey(ctx context.Context, turn *wait.Turn) wait.Outcome 
 		return wait.Outcome{Verdict: wait.Taken}
 	case !voted, errors.Is(err, ErrAlreadyHeld) && !awaitsOwnKeys:
 		return wait.Outcome{Verdict: wait.Failed, Err: err}
-	case failure.Yes+failure.No < majority(failure.Total) && !errors.Is(err, ErrTaken):
+	case failure.Yes+failure.No < vote.Majority(failure.Total) && !errors.Is(err, ErrTaken):
 		return wait.Outcome{Verdict: wait.NoQuorum, Err: err}
 	}
-	v := a.last.votes()
-	unannounced := v.majorityHas(hasForeignToken)
+	v := a.last.Votes()
+	unannounced := v.MajorityHas(hasForeignToken)
 	return wait.Outcome{Verdict: wait.Taken, Err: err, Expiry: timeUntilFree(v), Unannounced: unannounced}
 }
 
 // timeUntilFree returns when the key will have expired on a majority, according to a failed
 // attempt. It returns 0 if the votes do not tell.
-func timeUntilFree(v votes) time.Duration {
+func timeUntilFree(v vote.Votes) time.Duration {
 	var ttls []time.Duration
 	for _, r := range v {
 		if r.Vote == node.Yes || r.Exists && r.TTL >= 0 {
 			ttls = append(ttls, r.TTL)
 		}
 	}
-	if len(ttls) < majority(len(v)) {
+	if len(ttls) < vote.Majority(len(v)) {
 		return 0
 	}
 	slices.Sort(ttls)
-	return ttls[majority(len(v))-1] + 1 + jitter(minRoundTrip)
+	return ttls[vote.Majority(len(v))-1] + 1 + vote.Jitter(vote.MinRoundTrip)
 }
 
 // hasForeignToken reports whether a key may belong to another library, which announces no release.

@@ -1,4 +1,4 @@
-package redlock
+package vote
 
 import "context"
 
@@ -6,12 +6,12 @@ import "context"
 // they leave room for renewals in a node's queue of 8,192 commands.
 const maxRounds = 2048
 
-// A limiter bounds the rounds in flight, so that a burst of callers waits for room instead of
+// A Limiter bounds the rounds in flight, so that a burst of callers waits for room instead of
 // overflowing the nodes' queues. A round ends with its majority, so a stalled node delays nobody.
-type limiter chan struct{}
+type Limiter chan struct{}
 
-// enter waits for room. Every round has a timeout, so the wait is finite.
-func (l limiter) enter(ctx context.Context) error {
+// Enter waits for room. Every round has a timeout, so the wait is finite.
+func (l Limiter) Enter(ctx context.Context) error {
 	select {
 	case l <- struct{}{}:
 		return nil
@@ -25,4 +25,5 @@ func (l limiter) enter(ctx context.Context) error {
 	}
 }
 
-func (l limiter) leave() { <-l }
+// Leave ends a round that has entered.
+func (l Limiter) Leave() { <-l }

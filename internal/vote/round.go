@@ -1,4 +1,4 @@
-package redlock
+package vote
 
 import (
 	"cmp"
@@ -11,17 +11,17 @@ import (
 	"github.com/redlock-go/redlock/internal/queue"
 )
 
-// A round collects the votes on one operation. It keeps receiving results after its caller has returned.
-type round struct {
-	quorum  *quorum
-	op      node.Op
-	handoff *queue.Departure // follows a release; may be nil
-	start   time.Time
+// A Round collects the votes on one operation. It keeps receiving results after its caller has returned.
+type Round struct {
+	quorum  *Quorum
+	Op      node.Op
+	Handoff *queue.Departure // follows a release; may be nil
+	Start   time.Time
 
 	mu       sync.Mutex // guards the fields below; callbacks run without it
 	slots    []slot
-	tally    tally
-	until    func(tally) bool // what the caller waits for, or nil
+	tally    Tally
+	until    func(Tally) bool // what the caller waits for, or nil
 	wake     chan struct{}    // gets a value once until holds, unless then is set
 	then     func()           // called once until holds
 	observer func(i int, r *node.Result)
@@ -37,20 +37,23 @@ type slot struct {
 
 var noReplyYet = &node.Result{Vote: node.Pending, Err: errors.New("no reply before the call returned")}
 
-func newRound(q *quorum) *round {
-	n := len(q.nodes)
-	return &round{quorum: q, start: time.Now(), slots: make([]slot, n), tally: tally{total: n}}
+// NewRound returns a round that has sent nothing. Each node needs one call of SendTo or Receive, or else
+// is given the round as its receiver.
+func (q *Quorum) NewRound() *Round {
+	n := len(q.Nodes)
+	return &Round{quorum: q, Start: time.Now(), slots: make([]slot, n), tally: Tally{Total: n}}
 }
 
-func (r *round) sendTo(i int, op *node.Op) { r.quorum.nodes[i].Send(r.newCall(i, op)) }
+// SendTo sends an operation, usually &r.Op, to node i. Calls for different nodes may be concurrent.
+func (r *Round) SendTo(i int, op *node.Op) { r.quorum.Nodes[i].Send(r.newCall(i, op)) }
 
-func (r *round) newCall(i int, op *node.Op) *node.Call {
+func (r *Round) newCall(i int, op *node.Op) *node.Call {
 	r.slots[i].call = node.Call{Op: op, Receiver: r}
 	return &r.slots[i].call
 }
 
 // Receive implements [node.Receiver].
-func (r *round) Receive(i int, result *node.Result) {
+func (r *Round) Receive(i int, result *node.Result) {
 	r.mu.Lock()
 	r.slots[i].result = result
 	observer := r.observer
@@ -64,7 +67,7 @@ func (r *round) Receive(i int, result *node.Result) {
 }
 
 // countLocked counts a node's first vote. A failure after a timeout only replaces the cause.
-func (r *round) countLocked(i int, result *node.Result) {
+func (r *Round) countLocked(i int, result *node.Result) {
 	s := &r.slots[i]
 	switch {
 	case s.counted == nil:
@@ -77,8 +80,8 @@ func (r *round) countLocked(i int, result *node.Result) {
 
 // reopenLocked takes back the votes of the unreachable nodes if they would decide the round, and returns
 // those nodes. A node may have returned since it was last dialed, and have lost the key.
-func (r *round) reopenLocked() (reopened []int) {
-	if !r.tally.divided() || r.tally.timedOut || !r.op.Repeatable() {
+func (r *Round) reopenLocked() (reopened []int) {
+	if !r.tally.Divided() || r.tally.TimedOut || !r.Op.Repeatable() {
 		return nil
 	}
 	for i := range r.slots {
@@ -86,7 +89,7 @@ func (r *round) reopenLocked() (reopened []int) {
 			s.redialed = true
 			s.result = nil
 			s.counted = nil
-			r.tally.failed--
+			r.tally.Failed--
 			reopened = append(reopened, i)
 		}
 	}
@@ -94,17 +97,17 @@ func (r *round) reopenLocked() (reopened []int) {
 }
 
 // redial repeats the operation on some nodes, which dial at once if they are down.
-func (r *round) redial(nodes []int) {
+func (r *Round) redial(nodes []int) {
 	for _, i := range nodes {
-		op := r.op
+		op := r.Op
 		op.Background = true
 		op.DialAfter = time.Now()
-		r.quorum.nodes[i].Send(&node.Call{Op: &op, Receiver: r})
+		r.quorum.Nodes[i].Send(&node.Call{Op: &op, Receiver: r})
 	}
 }
 
 // unlockAndSignal unlocks r.mu and signals the caller if its condition holds.
-func (r *round) unlockAndSignal() {
+func (r *Round) unlockAndSignal() {
 	reached := r.until != nil && r.until(r.tally)
 	wake, then := r.wake, r.then
 	if reached {
@@ -119,17 +122,22 @@ func (r *round) unlockAndSignal() {
 	}
 }
 
-// when calls then once the condition holds, on the goroutine that delivers the deciding vote.
-func (r *round) when(until func(tally) bool, then func()) {
+// When calls then once the condition holds, on the goroutine that delivers the deciding vote.
+func (r *Round) When(until func(Tally) bool, then func()) {
 	r.mu.Lock()
 	r.until = until
 	r.then = then
 	r.unlockAndSignal()
 }
 
-// reached sends one value on wake, which must have room, once the condition holds. It replaces an
+// Reached returns a channel that is ready once the condition holds. It replaces an earlier condition.
+func (r *Round) Reached(until func(Tally) bool) <-chan struct{} {
+	return r.signalOn(until, make(chan struct{}, 1))
+}
+
+// signalOn sends one value on wake, which must have room, once the condition holds. It replaces an
 // earlier condition, and returns wake.
-func (r *round) reached(until func(tally) bool, wake chan struct{}) <-chan struct{} {
+func (r *Round) signalOn(until func(Tally) bool, wake chan struct{}) <-chan struct{} {
 	r.mu.Lock()
 	r.until = until
 	r.wake = wake
@@ -137,9 +145,9 @@ func (r *round) reached(until func(tally) bool, wake chan struct{}) <-chan struc
 	return wake
 }
 
-// observe calls f with each node's result: at once for those that have arrived, and later for the others.
-func (r *round) observe(f func(i int, r *node.Result)) {
-	arrived := make(votes, 0, 8)
+// Observe calls f with each node's result: at once for those that have arrived, and later for the others.
+func (r *Round) Observe(f func(i int, r *node.Result)) {
+	arrived := make(Votes, 0, 8)
 	r.mu.Lock()
 	r.observer = f
 	for i := range r.slots {
@@ -153,40 +161,40 @@ func (r *round) observe(f func(i int, r *node.Result)) {
 	}
 }
 
-// count returns the current tally.
-func (r *round) count() tally {
+// Tally returns the current tally.
+func (r *Round) Tally() Tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.tally
 }
 
-// countLateVotes counts the nodes that have voted yes since they timed out, and returns the tally.
-func (r *round) countLateVotes() tally {
+// CountLateVotes counts the nodes that have voted yes since they timed out, and returns the tally.
+func (r *Round) CountLateVotes() Tally {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.slots {
 		if s := &r.slots[i]; s.result != s.counted && s.result != nil && s.result.Vote == node.Yes {
 			s.counted = s.result
-			r.tally.failed--
-			r.tally.yes++
+			r.tally.Failed--
+			r.tally.Yes++
 		}
 	}
 	return r.tally
 }
 
-// votes returns the results that have been counted so far.
-func (r *round) votes() votes {
+// Votes returns the results that have been counted so far.
+func (r *Round) Votes() Votes {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	v := make(votes, len(r.slots))
+	v := make(Votes, len(r.slots))
 	for i := range r.slots {
 		v[i] = cmp.Or(r.slots[i].counted, noReplyYet)
 	}
 	return v
 }
 
-// subscribers returns the most clients that one node has notified of a release.
-func (r *round) subscribers() (most int) {
+// Subscribers returns the most clients that one node has notified of a release.
+func (r *Round) Subscribers() (most int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.slots {
@@ -197,7 +205,7 @@ func (r *round) subscribers() (most int) {
 	return most
 }
 
-// inDoubt reports whether a connection failed while the operation was in flight.
-func (r *round) inDoubt() bool {
-	return slices.ContainsFunc(r.votes(), func(result *node.Result) bool { return result.InDoubt })
+// InDoubt reports whether a connection failed while the operation was in flight.
+func (r *Round) InDoubt() bool {
+	return slices.ContainsFunc(r.Votes(), func(result *node.Result) bool { return result.InDoubt })
 }

@@ -1,4 +1,4 @@
-package redlock
+package vote
 
 import (
 	"context"
@@ -8,33 +8,33 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 )
 
-// wait blocks until the condition holds, and returns the tally. It waits for a majority to reply, then for
+// Wait blocks until the condition holds, and returns the tally. It waits for a majority to reply, then for
 // the votes that would decide the round, and then briefly for the others if the condition needs them. Nodes
 // that do not reply in time fail. It returns early if ctx is done or the manager closes.
-func (r *round) wait(ctx context.Context, t timeouts, until func(tally) bool) tally {
-	if r.overdue(ctx, t.majority, tally.reachKnown) {
-		return r.timeOut(t.majority)
+func (r *Round) Wait(ctx context.Context, t Timeouts, until func(Tally) bool) Tally {
+	if r.overdue(ctx, t.Majority, Tally.ReachKnown) {
+		return r.TimeOut(t.Majority)
 	}
-	if count := r.count(); until(count) {
+	if count := r.Tally(); until(count) {
 		return count
 	}
-	straggler := t.straggler
-	if left := t.majority - time.Since(r.start); left > 0 { // else the process was paused
+	straggler := t.Straggler
+	if left := t.Majority - time.Since(r.Start); left > 0 { // else the process was paused
 		straggler = min(straggler, left)
 	}
-	if left := t.deciding - time.Since(r.start); left > straggler && r.overdue(ctx, left, tally.decided) {
-		return r.timeOut(t.deciding)
+	if left := t.Deciding - time.Since(r.Start); left > straggler && r.overdue(ctx, left, Tally.Decided) {
+		return r.TimeOut(t.Deciding)
 	}
 	if r.overdue(ctx, straggler, until) {
-		return r.timeOut(t.straggler)
+		return r.TimeOut(t.Straggler)
 	}
-	if canceled := !until(r.count()); canceled && t.outlastCancel {
-		left := max(maxStragglerWait-time.Since(r.start), minRoundTrip)
-		if r.overdue(despiteClose(context.Background()), min(left, t.majority), until) {
-			return r.timeOut(time.Since(r.start).Round(time.Millisecond))
+	if canceled := !until(r.Tally()); canceled && t.OutlastCancel {
+		left := max(MaxStragglerWait-time.Since(r.Start), MinRoundTrip)
+		if r.overdue(DespiteClose(context.Background()), min(left, t.Majority), until) {
+			return r.TimeOut(time.Since(r.Start).Round(time.Millisecond))
 		}
 	}
-	return r.count()
+	return r.Tally()
 }
 
 const (
@@ -45,9 +45,9 @@ const (
 // overdue sleeps until the condition holds, and reports whether d has passed first. It does not count time in
 // which this process was paused, for example by CPU throttling. After a pause, the timer and the replies
 // are both ready, and the replies must win.
-func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) bool) bool {
+func (r *Round) overdue(ctx context.Context, d time.Duration, until func(Tally) bool) bool {
 	a := r.quorum.getAlarm()
-	wake := r.reached(until, a.wake)
+	wake := r.signalOn(until, a.wake)
 	if d >= 2*alarmTime { // leaves time for the replies after a pause
 		start := time.Now()
 		select {
@@ -60,7 +60,7 @@ func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) 
 		d -= min(time.Since(start), alarmTime) // any more was a pause of this process
 	}
 	a.stop()
-	for pauses, start := 0, time.Now(); r.quorum.sleep(ctx, d, wake); pauses++ {
+	for pauses, start := 0, time.Now(); r.quorum.Sleep(ctx, d, wake); pauses++ {
 		late := time.Since(start) - max(d, 0)
 		if late < pauseThreshold || pauses == maxPauses {
 			return true
@@ -71,24 +71,24 @@ func (r *round) overdue(ctx context.Context, d time.Duration, until func(tally) 
 	return false
 }
 
-// timeOut fails the nodes that have not voted, and returns the tally.
-func (r *round) timeOut(after time.Duration) tally {
-	failures := make(votes, len(r.quorum.nodes))
-	answering := make([]bool, len(r.quorum.nodes))
-	for i, n := range r.quorum.nodes {
+// TimeOut fails the nodes that have not voted, and returns the tally.
+func (r *Round) TimeOut(after time.Duration) Tally {
+	failures := make(Votes, len(r.quorum.Nodes))
+	answering := make([]bool, len(r.quorum.Nodes))
+	for i, n := range r.quorum.Nodes {
 		answering[i] = n.Answering()
 		failures[i] = &node.Result{Vote: node.Failed, Err: n.TimeoutError(after), Unreachable: true}
 	}
 	r.mu.Lock()
-	r.tally.timedOut = true
+	r.tally.TimedOut = true
 	for i, failure := range failures {
 		if answering[i] && r.slots[i].counted == nil {
-			r.tally.premature = true
+			r.tally.Premature = true
 		}
 		r.countLocked(i, failure)
 	}
 	r.unlockAndSignal()
-	return r.count()
+	return r.Tally()
 }
 
 // alarmTime is the longest time until an alarm rings. Most rounds are decided sooner.
@@ -102,7 +102,7 @@ type alarm struct {
 	stop  context.CancelFunc
 }
 
-func (q *quorum) getAlarm() *alarm {
+func (q *Quorum) getAlarm() *alarm {
 	a, pooled := q.alarms.Get().(*alarm)
 	if !pooled || a.rings.Err() != nil {
 		a = &alarm{wake: make(chan struct{}, 1)}
@@ -111,12 +111,9 @@ func (q *quorum) getAlarm() *alarm {
 	return a
 }
 
-// minRoundTrip is the smallest unit for delays that scale with the round-trip time.
-const minRoundTrip = 100 * time.Microsecond
-
-// sleep waits for d, and reports whether all of it passed. It returns early when ctx is done, the
+// Sleep waits for d, and reports whether all of it passed. It returns early when ctx is done, the
 // manager closes, or wake is ready. wake may be nil.
-func (q *quorum) sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) (elapsed bool) {
+func (q *Quorum) Sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) (elapsed bool) {
 	if d <= 0 { // timers that are already due crash the race detector in a synctest bubble (Go issue 78156)
 		return true
 	}
@@ -138,12 +135,12 @@ func (q *quorum) sleep(ctx context.Context, d time.Duration, wake <-chan struct{
 
 type despiteCloseKey struct{}
 
-// despiteClose returns a context whose waits go on when the manager closes, as those for releases must.
-func despiteClose(ctx context.Context) context.Context {
+// DespiteClose returns a context whose waits go on when the manager closes, as those for releases must.
+func DespiteClose(ctx context.Context) context.Context {
 	return context.WithValue(ctx, despiteCloseKey{}, true)
 }
 
-// jitter returns a random duration in [0, d].
-func jitter(d time.Duration) time.Duration {
+// Jitter returns a random duration in [0, d].
+func Jitter(d time.Duration) time.Duration {
 	return rand.N(d + 1) //nolint:gosec // jitter needs no secrecy
 }

@@ -1,0 +1,85 @@
+// Package vote runs one round: it sends an operation to every node, tallies the votes, and waits for them in time.
+// It knows nothing about locks, their validity or their callers.
+//
+//	quorum.go     the nodes, and sending an operation to them all
+//	round.go      the votes on one operation, as they arrive
+//	tally.go      what a count of votes means
+//	timeouts.go   how long a round may take
+//	wait.go       waiting for that long
+//	reconnect.go  the second chance of a round whose connections were not ready
+package vote
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/queue"
+)
+
+// A Quorum is the fixed set of nodes that vote on every operation.
+type Quorum struct {
+	Nodes []*node.Node    // in the order of the configuration
+	ctx   context.Context // canceled when the manager closes, which interrupts all waits
+
+	alarms *sync.Pool // a pointer, because the runtime keeps a used pool alive
+
+	reconnectTimeout time.Duration // the longest time that a node needs to connect; 0 disables retries
+
+	// Calls on held locks have their own limiter, so that a burst of acquires cannot starve them.
+	NewCalls, HolderCalls Limiter
+}
+
+// NewQuorum returns a quorum whose waits end when ctx is done. See [Round.ShouldRetry] for reconnectTimeout.
+func NewQuorum(ctx context.Context, nodes []*node.Node, reconnectTimeout time.Duration) *Quorum {
+	return &Quorum{
+		Nodes:            nodes,
+		ctx:              ctx,
+		alarms:           new(sync.Pool),
+		reconnectTimeout: reconnectTimeout,
+		NewCalls:         make(Limiter, maxRounds),
+		HolderCalls:      make(Limiter, maxRounds),
+	}
+}
+
+// Send fans an operation out to all nodes. It does not block, and so needs no goroutines.
+func (q *Quorum) Send(op node.Op) *Round { return q.SendWithHandoff(op, nil) }
+
+// SendWithHandoff is like Send for a release. The handoff, which may be nil, follows it on each node.
+func (q *Quorum) SendWithHandoff(op node.Op, handoff *queue.Departure) *Round {
+	r := q.NewRound()
+	r.Op = op
+	r.Handoff = handoff
+	for i, n := range q.Nodes {
+		if handoff == nil {
+			n.Send(r.newCall(i, &r.Op))
+		} else {
+			n.SendInOrder(r.newCall(i, &r.Op), handoff.Call())
+		}
+	}
+	return r
+}
+
+// Run sends an idempotent operation when there is room, and waits until the condition holds. If the
+// connections fail, it retries once.
+func (q *Quorum) Run(ctx context.Context, room Limiter, op node.Op, t Timeouts, until func(Tally) bool) *Round {
+	return RetryOnce(ctx, func() *Round {
+		if room.Enter(ctx) != nil {
+			return q.NewRound()
+		}
+		defer room.Leave()
+		r := q.Send(op)
+		r.Wait(ctx, t, until)
+		return r
+	})
+}
+
+// RunOnAll runs an operation and waits for all nodes.
+func (q *Quorum) RunOnAll(ctx context.Context, op node.Op, t Timeouts) Votes {
+	return q.Run(ctx, q.NewCalls, op, t, Tally.Complete).Votes()
+}
+
+// Any reports whether some node satisfies f.
+func (q *Quorum) Any(f func(*node.Node) bool) bool { return slices.ContainsFunc(q.Nodes, f) }
