@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -12,13 +13,8 @@ import (
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
-// An acquisition is the progress of one call of Lock, TryLock, Do or Resume. Its steps nest:
-//
-//	wait     queues for the resource, and calls contend each time that it is the caller's turn
-//	contend  repeats attempt while concurrent callers split the vote
-//	attempt  is the Redlock algorithm: one token, one fan-out, one count
-//
-// attemptAndRecover repeats an attempt whose connections were not ready.
+// An acquisition is the progress of one call of Lock, TryLock, Do or Resume. The head of quorum.go lists
+// the layers that repeat its attempts.
 type acquisition struct {
 	m     *Manager
 	opts  lockOptions
@@ -56,6 +52,19 @@ func (m *Manager) acquire(
 		lock, err = run(a, ctx)
 	}
 	return lock, m.wrapError(ctx, op, resource, err)
+}
+
+// try implements TryLock.
+func (a *acquisition) try(ctx context.Context) (*Lock, error) {
+	switch holder := a.m.enclosingLock(ctx, a.opts.key); {
+	case holder != nil && a.opts.permits == 0 && (a.opts.shared || holder.entry.Shared):
+		return nil, errReentered // a second reader would succeed only while no writer waits
+	case a.opts.noBarging && a.m.waiters.Contended(a.opts.queue()):
+		return nil, fmt.Errorf("%w: others are waiting for it", ErrTaken)
+	case a.opts.permits > 0:
+		return a.inTurn(ctx, wait.Request{Attempts: 1})
+	}
+	return a.contend(ctx)
 }
 
 const (
@@ -147,192 +156,4 @@ func (a *acquisition) attemptAndRecover(ctx context.Context) (*Lock, error) {
 		return nil, err
 	}
 	return nil, a.explainFailure(ctx, first.Votes()) // by now, the nodes may have failed with a better cause
-}
-
-// attempt tries once to acquire the lock, and releases whatever it got if it fails.
-func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
-	room := a.m.quorum.NewCalls
-	if err := room.Enter(ctx); err != nil {
-		return nil, err
-	}
-	defer room.Leave()
-	if a.m.ctx.Err() != nil {
-		return nil, ErrClosed
-	}
-	start := time.Now() // before anything is sent, so that no node starts the TTL earlier
-	l := a.newLock(start)
-	a.last = a.m.quorum.Send(a.acquireOp(l))
-	if err := a.establish(ctx, l, start); err != nil {
-		a.rollBack(ctx, l)
-		return nil, err
-	}
-	a.m.followAcquire(l, a.last)
-	return l, nil
-}
-
-// newLock returns a lock that is not held yet. Each attempt has its own token, so that the delayed
-// release of a failed attempt cannot delete the key of the next one.
-func (a *acquisition) newLock(start time.Time) *Lock {
-	m, o := a.m, &a.opts
-	var token node.Token
-	if o.token == "" {
-		token = node.NewToken(m.cfg.ownerWith(o.note))
-	} else {
-		token = node.GivenToken(o.token)
-	}
-	l := &Lock{
-		m:     m,
-		entry: node.NewEntry(a.key, token, len(m.quorum.Nodes), o.reusableToken),
-		turn:  a.turn,
-		carry: o.carry,
-		lease: lease{
-			ttl:        o.ttl,
-			acquiredAt: start.Sub(m.createdAt),
-			maxHold:    cmp.Or(o.maxHold, 2*node.MaxTTL),
-			autoRenew:  o.autoRenew,
-		},
-	}
-	l.entry.Shared = o.shared
-	if o.reusableToken {
-		l.chosen = &chosenToken{m: m, lock: l}
-	}
-	l.lease.until = m.validUntil(l, start, o.ttl)
-	l.entry.NoteTTL(o.ttl)
-	return l
-}
-
-// usesScript reports whether the next attempt needs more than SET NX can do.
-func (a *acquisition) usesScript() bool {
-	return a.readHolder || a.opts.fence || a.opts.token != "" || a.m.cfg.RestartGuard > 0
-}
-
-func (a *acquisition) acquireOp(l *Lock) node.Op {
-	switch {
-	case a.opts.shared && a.hasTurn:
-		return node.AcquireOrRead(l.entry, a.opts.ttl)
-	case a.opts.shared:
-		return node.Arrive(node.AcquireOrRead(l.entry, a.opts.ttl))
-	case a.opts.fence:
-		return node.AcquireFenced(l.entry, a.opts.ttl)
-	case a.usesScript():
-		return node.AcquireOrRead(l.entry, a.opts.ttl)
-	}
-	return node.Acquire(l.entry, a.opts.ttl)
-}
-
-// establish takes a lock from its acquire round to being held.
-func (a *acquisition) establish(ctx context.Context, l *Lock, start time.Time) error {
-	if err := a.awaitMajority(ctx, l, start); err != nil {
-		return err
-	}
-	if a.opts.fence {
-		grants := a.last.Votes()
-		l.entry.Fence = highestFence(grants)
-		if err := a.m.storeFence(ctx, "lock", l, grants); err != nil {
-			return err
-		}
-	}
-	if a.opts.noExpiry {
-		if err := a.persist(ctx, l); err != nil {
-			return err
-		}
-	}
-	return a.m.hold(l)
-}
-
-// awaitMajority returns nil if a majority grants the lock before its validity ends.
-func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Time) error {
-	until := vote.Tally.Decided
-	// A given token can be released, and an expiry removed, only where the grant is known.
-	if a.opts.token != "" || a.opts.noExpiry {
-		until = vote.Tally.Complete
-	}
-	timeout := a.m.cfg.timeouts(a.opts.ttl).AtMost(l.Until().Sub(start))
-	if !a.patient {
-		timeout.Deciding = 0
-	}
-	t := a.last.Wait(ctx, timeout, until)
-	if !t.Won() && !t.Complete() && isSplitVote(a.last.Votes()) {
-		// The votes that are about to arrive show whether there is a holder or a split vote.
-		roundTrip := max(time.Since(start), vote.MinRoundTrip)
-		a.m.quorum.Sleep(ctx, min(roundTrip, timeout.Straggler), a.last.Reached(vote.Tally.Complete))
-		t = a.last.Tally()
-	}
-	if t.Won() && before(time.Now(), l.Until()) {
-		return nil
-	}
-	return a.explainFailure(ctx, a.last.Votes())
-}
-
-func (a *acquisition) explainFailure(ctx context.Context, v vote.Votes) error {
-	outcome := ErrNoQuorum
-	switch {
-	case v.MajorityHas(func(r *node.Result) bool { return errors.Is(r.Unreadable, node.ErrWrongType) }):
-		return configErrorf("resource",
-			"key %q holds data that is not a lock (WRONGTYPE); choose another name or set KeyPrefix", a.key)
-	case v.MajorityHas(func(r *node.Result) bool { return r.SameToken }):
-		outcome = ErrAlreadyHeld
-	case v.MajorityHas(func(r *node.Result) bool { return r.Holds(node.WriterWaits) }):
-		outcome = errWriterWaits
-	case v.Tally().Rejected():
-		outcome = ErrTaken
-	}
-	return a.m.quorumError(ctx, "lock", a.opts.resource, outcome, v)
-}
-
-// persist removes the expiry of a new lock. The lock is first acquired with a TTL, so that an
-// attempt that wins no majority leaves no permanent key.
-func (a *acquisition) persist(ctx context.Context, l *Lock) error {
-	timeout := a.m.timeoutsFor(l, a.opts.ttl)
-	removeExpiry(l)
-	r := a.m.quorum.Send(node.Persist(l.entry))
-	if !r.Wait(ctx, timeout, vote.Tally.Decided).Won() {
-		return a.m.quorumError(ctx, "lock", a.opts.resource, ErrNoQuorum, r.Votes())
-	}
-	return nil
-}
-
-// removeExpiry marks a lock that is not held yet as one without expiry. Its renewals only confirm
-// and repair it.
-func removeExpiry(l *Lock) {
-	l.entry.NoExpiry = true
-	l.lease.until = time.Time{}
-	l.lease.autoRenew = true
-}
-
-// rollBack releases the keys of a failed attempt.
-func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
-	l.entry.End()
-	op := node.Release(l.entry)
-	// Waking the waiters would only split the next vote. But an interrupted attempt may have
-	// won, and made their attempts fail.
-	op.Quiet = !a.m.interrupted(ctx)
-	if l.chosen != nil {
-		l.chosen.rollBack(ctx, op, a.last.Votes())
-		return
-	}
-	a.m.quorum.Send(op)
-}
-
-// interrupted reports whether a call's context is done or the manager is closing.
-func (m *Manager) interrupted(ctx context.Context) bool {
-	return ctx.Err() != nil || m.ctx.Err() != nil
-}
-
-// hold makes l one of the manager's locks and starts its timer.
-func (m *Manager) hold(l *Lock) error {
-	if l.entry.Token.Given() {
-		for _, n := range m.quorum.Nodes {
-			n.Inherit(l.entry)
-		}
-	}
-	replaced, err := m.held.add(l)
-	if err != nil {
-		return err
-	}
-	for _, other := range replaced { // they cannot have a majority any more
-		m.lose(other, ErrLost)
-	}
-	m.scheduleIn(l, vote.Jitter(max(m.nextRenewal(l), 0))) // spreads the renewals of locks acquired together
-	return nil
 }

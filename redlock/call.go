@@ -75,3 +75,8 @@ func isArgumentError(err error) bool {
 	_, is := err.(*ConfigError) //nolint:errorlint // see above
 	return is
 }
+
+// interrupted reports whether a call's context is done or the manager is closing.
+func (m *Manager) interrupted(ctx context.Context) bool {
+	return ctx.Err() != nil || m.ctx.Err() != nil
+}

@@ -64,19 +64,6 @@ func (a *acquisition) wait(ctx context.Context) (*Lock, error) {
 	return a.inTurn(ctx, wait.Request{Wait: a.opts.wait, Attempts: a.opts.attempts, Backoff: a.opts.backoff})
 }
 
-// try implements TryLock.
-func (a *acquisition) try(ctx context.Context) (*Lock, error) {
-	switch holder := a.m.enclosingLock(ctx, a.opts.key); {
-	case holder != nil && a.opts.permits == 0 && (a.opts.shared || holder.entry.Shared):
-		return nil, errReentered // a second reader would succeed only while no writer waits
-	case a.opts.noBarging && a.m.waiters.Contended(a.opts.queue()):
-		return nil, fmt.Errorf("%w: others are waiting for it", ErrTaken)
-	case a.opts.permits > 0:
-		return a.inTurn(ctx, wait.Request{Attempts: 1})
-	}
-	return a.contend(ctx)
-}
-
 // everyKey reports whether f holds for the lock's key, or for that of each permit.
 func (a *acquisition) everyKey(f func(key string) bool) bool {
 	for permit := range a.opts.permits {

@@ -1,0 +1,198 @@
+package redlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
+)
+
+// This file is the Redlock algorithm. The steps of attempt have the numbers of the specification:
+// https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/#the-redlock-algorithm
+//
+// Only an attempt grants a lock. Four layers repeat it, each for one reason. From the outermost:
+//
+//  1. [wait.Room.Wait] in internal/wait, because someone holds the resource, or the nodes are down. It makes
+//     the next attempt when it is the caller's turn. TryLock needs it only for a semaphore.
+//  2. [permits.Search] in internal/permits, because a permit of a semaphore is taken, and another may be free.
+//  3. contend in acquire.go, because concurrent callers have split the vote, so that nobody has won.
+//  4. attemptAndRecover in acquire.go, once, because the connections were not ready or this process was paused.
+
+// attempt tries once to acquire the lock.
+func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
+	room := a.m.quorum.NewCalls
+	if err := room.Enter(ctx); err != nil {
+		return nil, err
+	}
+	defer room.Leave()
+	if a.m.ctx.Err() != nil {
+		return nil, ErrClosed
+	}
+
+	// Step 1: read the clock before anything is sent, so that no node starts the TTL earlier.
+	start := time.Now()
+	l := a.newLock(start)
+
+	// Step 2: send SET NX to every node, with the same key and token.
+	a.last = a.m.quorum.Send(a.acquireOp(l))
+
+	// Steps 3 and 4: count a majority within the validity, which has been running since start.
+	err := a.awaitMajority(ctx, l, start)
+	if err == nil {
+		err = a.establish(ctx, l)
+	}
+
+	// Step 5: after a failure, release the key on every node that may have it.
+	if err != nil {
+		a.rollBack(ctx, l)
+		return nil, err
+	}
+	a.m.followAcquire(l, a.last)
+	return l, nil
+}
+
+// newLock returns a lock that is not held yet. Each attempt has its own token, so that the delayed
+// release of a failed attempt cannot delete the key of the next one.
+func (a *acquisition) newLock(start time.Time) *Lock {
+	m, o := a.m, &a.opts
+	var token node.Token
+	if o.token == "" {
+		token = node.NewToken(m.cfg.ownerWith(o.note))
+	} else {
+		token = node.GivenToken(o.token)
+	}
+	l := &Lock{
+		m:     m,
+		entry: node.NewEntry(a.key, token, len(m.quorum.Nodes), o.reusableToken),
+		turn:  a.turn,
+		carry: o.carry,
+		lease: lease{
+			ttl:        o.ttl,
+			acquiredAt: start.Sub(m.createdAt),
+			maxHold:    cmp.Or(o.maxHold, 2*node.MaxTTL),
+			autoRenew:  o.autoRenew,
+		},
+	}
+	l.entry.Shared = o.shared
+	if o.reusableToken {
+		l.chosen = &chosenToken{m: m, lock: l}
+	}
+	l.lease.until = m.validUntil(l, start, o.ttl)
+	l.entry.NoteTTL(o.ttl)
+	return l
+}
+
+// acquireOp returns SET NX PX, or a script that does the same and whatever else the options need.
+func (a *acquisition) acquireOp(l *Lock) node.Op {
+	switch {
+	case a.opts.shared && a.hasTurn:
+		return node.AcquireOrRead(l.entry, a.opts.ttl)
+	case a.opts.shared:
+		return node.Arrive(node.AcquireOrRead(l.entry, a.opts.ttl))
+	case a.opts.fence:
+		return node.AcquireFenced(l.entry, a.opts.ttl)
+	case a.usesScript():
+		return node.AcquireOrRead(l.entry, a.opts.ttl)
+	}
+	return node.Acquire(l.entry, a.opts.ttl)
+}
+
+// usesScript reports whether the next attempt needs more than SET NX can do.
+func (a *acquisition) usesScript() bool {
+	return a.readHolder || a.opts.fence || a.opts.token != "" || a.m.cfg.RestartGuard > 0
+}
+
+// awaitMajority returns nil if a majority grants the lock before its validity ends.
+func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Time) error {
+	until := vote.Tally.Decided
+	// A given token can be released, and an expiry removed, only where the grant is known.
+	if a.opts.token != "" || a.opts.noExpiry {
+		until = vote.Tally.Complete
+	}
+	timeout := a.m.cfg.timeouts(a.opts.ttl).AtMost(l.Until().Sub(start))
+	if !a.patient {
+		timeout.Deciding = 0
+	}
+	t := a.last.Wait(ctx, timeout, until)
+	if !t.Won() && !t.Complete() && isSplitVote(a.last.Votes()) {
+		// The votes that are about to arrive show whether there is a holder or a split vote.
+		roundTrip := max(time.Since(start), vote.MinRoundTrip)
+		a.m.quorum.Sleep(ctx, min(roundTrip, timeout.Straggler), a.last.Reached(vote.Tally.Complete))
+		t = a.last.Tally()
+	}
+	if t.Won() && before(time.Now(), l.Until()) {
+		return nil
+	}
+	return a.explainFailure(ctx, a.last.Votes())
+}
+
+// explainFailure returns the error for an attempt that the votes have not granted in time.
+func (a *acquisition) explainFailure(ctx context.Context, v vote.Votes) error {
+	outcome := ErrNoQuorum
+	switch {
+	case v.MajorityHas(func(r *node.Result) bool { return errors.Is(r.Unreadable, node.ErrWrongType) }):
+		return configErrorf("resource",
+			"key %q holds data that is not a lock (WRONGTYPE); choose another name or set KeyPrefix", a.key)
+	case v.MajorityHas(func(r *node.Result) bool { return r.SameToken }):
+		outcome = ErrAlreadyHeld
+	case v.MajorityHas(func(r *node.Result) bool { return r.Holds(node.WriterWaits) }):
+		outcome = errWriterWaits
+	case v.Tally().Rejected():
+		outcome = ErrTaken
+	}
+	return a.m.quorumError(ctx, "lock", a.opts.resource, outcome, v)
+}
+
+// rollBack releases the keys of a failed attempt.
+func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
+	l.entry.End()
+	op := node.Release(l.entry)
+	// Waking the waiters would only split the next vote. But an interrupted attempt may have
+	// won, and made their attempts fail.
+	op.Quiet = !a.m.interrupted(ctx)
+	if l.chosen != nil {
+		l.chosen.rollBack(ctx, op, a.last.Votes())
+		return
+	}
+	a.m.quorum.Send(op)
+}
+
+// establish makes the manager hold a lock that has won its majority. Two options need another round first.
+func (a *acquisition) establish(ctx context.Context, l *Lock) error {
+	if a.opts.fence {
+		grants := a.last.Votes()
+		l.entry.Fence = highestFence(grants)
+		if err := a.m.storeFence(ctx, "lock", l, grants); err != nil {
+			return err
+		}
+	}
+	if a.opts.noExpiry {
+		if err := a.persist(ctx, l); err != nil {
+			return err
+		}
+	}
+	return a.m.hold(l)
+}
+
+// persist removes the expiry of a new lock. The lock is first acquired with a TTL, so that an
+// attempt that wins no majority leaves no permanent key.
+func (a *acquisition) persist(ctx context.Context, l *Lock) error {
+	timeout := a.m.timeoutsFor(l, a.opts.ttl)
+	removeExpiry(l)
+	r := a.m.quorum.Send(node.Persist(l.entry))
+	if !r.Wait(ctx, timeout, vote.Tally.Decided).Won() {
+		return a.m.quorumError(ctx, "lock", a.opts.resource, ErrNoQuorum, r.Votes())
+	}
+	return nil
+}
+
+// removeExpiry marks a lock that is not held yet as one without expiry. Its renewals only confirm
+// and repair it.
+func removeExpiry(l *Lock) {
+	l.entry.NoExpiry = true
+	l.lease.until = time.Time{}
+	l.lease.autoRenew = true
+}
