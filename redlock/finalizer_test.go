@@ -49,7 +49,7 @@ func requireDisconnected(r *rig) {
 }
 
 // A dropped manager leaves no connection, whatever it has done. The bubble fails if it leaves a goroutine.
-func TestDrop_LeavesNothing(t *testing.T) {
+func TestFinalizer_LeavesNothing(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig, *redlock.Manager){
 		"unlock": func(r *rig, m *redlock.Manager) { r.mustUnlock(r.mustLock(m, "a", redlock.WithTTL(time.Hour))) },
 		"detach": func(r *rig, m *redlock.Manager) {
@@ -81,7 +81,7 @@ func TestDrop_LeavesNothing(t *testing.T) {
 
 // A manager for one request gives up its Pub/Sub connections without the garbage collector. One that
 // waits again keeps them for the next time.
-func TestDrop_Subscription(t *testing.T) {
+func TestFinalizer_Subscription(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		m := r.newManager(redlock.Config{})
@@ -99,7 +99,7 @@ func TestDrop_Subscription(t *testing.T) {
 }
 
 // A renewed lock lasts although nothing refers to it or to its manager.
-func TestDrop_RenewedLock(t *testing.T) {
+func TestFinalizer_RenewedLock(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := weak.Make(r.mustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithAutoRenew()))
 		if collectUntil(func() bool { return !r.nodes[0].Exists("a") }) {
@@ -112,7 +112,7 @@ func TestDrop_RenewedLock(t *testing.T) {
 }
 
 // A dropped manager finishes its pending releases.
-func TestDrop_PendingRelease(t *testing.T) {
+func TestFinalizer_PendingRelease(t *testing.T) {
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithTTL(time.Hour))
 		r.nodes[2].Kill()
@@ -128,7 +128,7 @@ func TestDrop_PendingRelease(t *testing.T) {
 
 // A release that a closed client can never send does not keep a dropped manager's goroutines, which
 // would fail the bubble.
-func TestDrop_ClosedClient(t *testing.T) {
+func TestFinalizer_ClosedClient(t *testing.T) {
 	forEachCase(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
 		"generated token":   {redlock.WithNoExpiry()},
 		"chosen token":      {redlock.WithTTL(time.Hour), jobToken},

@@ -33,37 +33,37 @@ type finalizer struct {
 }
 
 // watch starts the finalizer at the first use of m. Until then, m has nothing to close.
-func (r *finalizer) watch(m *Manager) {
-	r.started.Do(func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if !r.stopped {
-			r.cleanup = runtime.AddCleanup(m, func(r *finalizer) { r.collected.Store(true) }, r)
-			r.timer = time.AfterFunc(finalizerInterval, r.check)
+func (f *finalizer) watch(m *Manager) {
+	f.started.Do(func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if !f.stopped {
+			f.cleanup = runtime.AddCleanup(m, func(f *finalizer) { f.collected.Store(true) }, f)
+			f.timer = time.AfterFunc(finalizerInterval, f.check)
 		}
 	})
 }
 
-func (r *finalizer) check() {
-	if r.collected.Load() && !slices.ContainsFunc(r.nodes, (*node.Node).Busy) {
-		r.scheduler.stop()
-		closeNodes(r.nodes)
+func (f *finalizer) check() {
+	if f.collected.Load() && !slices.ContainsFunc(f.nodes, (*node.Node).Busy) {
+		f.scheduler.stop()
+		closeNodes(f.nodes)
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.stopped {
-		r.timer.Reset(finalizerInterval)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.stopped {
+		f.timer.Reset(finalizerInterval)
 	}
 }
 
 // stop is for a manager that is being closed.
-func (r *finalizer) stop() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.stopped = true
-	if r.timer != nil {
-		r.timer.Stop()
-		r.cleanup.Stop()
+func (f *finalizer) stop() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.stopped = true
+	if f.timer != nil {
+		f.timer.Stop()
+		f.cleanup.Stop()
 	}
 }
