@@ -70,24 +70,6 @@ func WithOwnerNote(note string) LockOption {
 	})
 }
 
-// WithToken acquires the lock with the given token instead of a random one. The token
-// has at most 512 bytes and no control characters.
-//
-// The nodes cannot tell two uses of a token apart, so prefer one that is unique to each acquisition.
-// Another manager may use it only once Unlock has returned nil or the lock's TTL has passed.
-// If Unlock returns [ErrNoQuorum], call it again.
-// After [ErrAlreadyHeld], [Manager.Resume] takes over the lock.
-//
-// "Reusing a token" in docs/safety.md describes the risk that remains.
-func WithToken(token string) LockOption {
-	return lockOptionFunc(func(o *lockOptions) {
-		o.check.that(token != "", "token", "must not be empty; omit WithToken for a random token")
-		o.check.add(checkToken(token))
-		o.token = token
-		o.reusableToken = true
-	})
-}
-
 // WithWait makes [Manager.Lock] and [Manager.Do] wait up to d for the lock, both for its holder and
 // through an outage such as a failover. If d elapses first, they return [ErrTaken] or [ErrNoQuorum].
 // Unlike a context's deadline, d does not limit how long the function passed to Do may run. If d is 0,

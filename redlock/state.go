@@ -137,3 +137,11 @@ func (s NodeState) MarshalJSON() ([]byte, error) {
 func formatAs(f fmt.State, verb rune, substitute any) {
 	fmt.Fprintf(f, fmt.FormatString(f, verb), substitute)
 }
+
+// shorten returns enough of a token to recognize it, but too little to use it.
+func shorten(token string) string {
+	if token == "" {
+		return ""
+	}
+	return token[:min(8, len(token)/4)] + "..."
+}

@@ -3,19 +3,100 @@ package redlock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/vote"
 )
 
+// WithToken acquires the lock with the given token instead of a random one. The token
+// has at most 512 bytes and no control characters.
+//
+// The nodes cannot tell two uses of a token apart, so prefer one that is unique to each acquisition.
+// Another manager may use it only once Unlock has returned nil or the lock's TTL has passed.
+// If Unlock returns [ErrNoQuorum], call it again.
+// After [ErrAlreadyHeld], [Manager.Resume] takes over the lock.
+//
+// "Reusing a token" in docs/safety.md describes the risk that remains.
+func WithToken(token string) LockOption {
+	return lockOptionFunc(func(o *lockOptions) {
+		o.check.that(token != "", "token", "must not be empty; omit WithToken for a random token")
+		o.check.add(checkToken(token))
+		o.token = token
+		o.reusableToken = true
+	})
+}
+
+const maxToken = 512 // bytes
+
+// checkToken validates a token that a caller has given.
+func checkToken(token string) error {
+	switch {
+	case token == "":
+		return configErrorf("token", "expected the token of a lock, got an empty one")
+	case len(token) > maxToken:
+		return configErrorf("token", "expected %d bytes at most, got %d", maxToken, len(token))
+	case strings.ContainsFunc(token, unicode.IsControl):
+		return configErrorf("token", "must not contain control characters")
+	}
+	return nil
+}
+
+// reserveToken waits until no other call of this manager uses the same given token for the key.
+// It returns ErrAlreadyHeld if the manager holds the lock with that token.
+func (a *acquisition) reserveToken(ctx context.Context) (unreserve func(), err error) {
+	if a.opts.token == "" {
+		return func() {}, nil
+	}
+	id := [2]string{a.key, a.opts.token}
+	done := make(chan struct{})
+	for {
+		other, inUse := a.m.tokensInUse.LoadOrStore(id, done)
+		if !inUse {
+			break
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	unreserve = func() {
+		a.m.tokensInUse.Delete(id)
+		close(done)
+	}
+	if err := a.awaitPreviousUse(ctx); err != nil {
+		unreserve()
+		return nil, err
+	}
+	return unreserve, nil
+}
+
+// awaitPreviousUse waits until the release of an ended lock with the same token has been sent.
+func (a *acquisition) awaitPreviousUse(ctx context.Context) error {
+	for ctx.Err() == nil {
+		previous := a.m.held.get(a.key)
+		if previous == nil || previous.Token() != a.opts.token {
+			return nil
+		}
+		if previous.Valid() {
+			return fmt.Errorf("%w by this manager", ErrAlreadyHeld)
+		}
+		a.m.quorum.Sleep(ctx, vote.MinRoundTrip, nil)
+	}
+	return ctx.Err()
+}
+
 // A chosenToken removes the keys of a lock whose token the caller chose. Locks with generated tokens have none.
 //
 // A release compares only the token, and another process may use a chosen one next. A late release could
 // therefore delete the key of that next user. So it is sent once, in time, and only to the nodes that are
-// known to have the key. Keys on the other nodes are abandoned to the sweeper (chosen_sweep.go). Keys without
-// expiry are too costly to abandon, and are first retired to a generated token (chosen_retire.go).
+// known to have the key. Keys on the other nodes are abandoned to the sweeper (withtoken_sweep.go). Keys without
+// expiry are too costly to abandon, and are first retired to a generated token (withtoken_retire.go).
 type chosenToken struct {
 	m    *Manager
 	lock *Lock
