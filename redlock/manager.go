@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -179,11 +178,6 @@ func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, e
 	return m.query(ctx, "is locked", resource, func(key string) vote.Votes {
 		return m.quorum.Run(ctx, m.quorum.NewCalls, node.Exists(key), m.cfg.timeouts(m.cfg.TTL), vote.Tally.Decided).Votes()
 	})
-}
-
-// Held returns the manager's valid locks, in no particular order.
-func (m *Manager) Held() []*Lock {
-	return slices.DeleteFunc(m.held.all(), func(l *Lock) bool { return !l.Valid() })
 }
 
 // Ping asks every node to run a script; on a cluster, it asks one master. It returns the

@@ -8,6 +8,29 @@ import (
 	"github.com/redlock-go/redlock/internal/vote"
 )
 
+// Held returns the manager's valid locks, in no particular order.
+func (m *Manager) Held() []*Lock {
+	return slices.DeleteFunc(m.held.all(), func(l *Lock) bool { return !l.Valid() })
+}
+
+// hold makes l one of the manager's locks and starts its timer.
+func (m *Manager) hold(l *Lock) error {
+	if l.entry.Token.Given() {
+		for _, n := range m.quorum.Nodes {
+			n.Inherit(l.entry)
+		}
+	}
+	replaced, err := m.held.add(l)
+	if err != nil {
+		return err
+	}
+	for _, other := range replaced { // they cannot have a majority any more
+		m.lose(other, ErrLost)
+	}
+	m.scheduleIn(l, vote.Jitter(max(m.nextRenewal(l), 0))) // spreads the renewals of locks acquired together
+	return nil
+}
+
 // A lockTable lists a manager's locks by key, from their acquisition until their release has been sent.
 type lockTable struct {
 	mu      sync.Mutex                    // guards the fields below
@@ -105,22 +128,4 @@ func (t *lockTable) close() (locks []*Lock, wasOpen bool) {
 	t.locks = nil
 	t.readers = nil
 	return locks, wasOpen
-}
-
-// hold makes l one of the manager's locks and starts its timer.
-func (m *Manager) hold(l *Lock) error {
-	if l.entry.Token.Given() {
-		for _, n := range m.quorum.Nodes {
-			n.Inherit(l.entry)
-		}
-	}
-	replaced, err := m.held.add(l)
-	if err != nil {
-		return err
-	}
-	for _, other := range replaced { // they cannot have a majority any more
-		m.lose(other, ErrLost)
-	}
-	m.scheduleIn(l, vote.Jitter(max(m.nextRenewal(l), 0))) // spreads the renewals of locks acquired together
-	return nil
 }
