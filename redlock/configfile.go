@@ -93,69 +93,11 @@ func (c Config) MarshalJSON() ([]byte, error) { return json.Marshal(c.encodable(
 // MarshalYAML returns the mapping of [Config.MarshalJSON] for a YAML encoder.
 func (c Config) MarshalYAML() (any, error) { return c.encodable(), nil }
 
-// UnmarshalJSON decodes a URI, a [host, port] pair or a mapping; see
-// [ParseNodes]. All errors are of type [*ConfigError].
-func (n *Node) UnmarshalJSON(data []byte) error {
-	value, err := settings.DecodeJSON(data, "node")
-	if err != nil {
-		return configError(err)
-	}
-	return n.set(value)
-}
+// nodeList lets [settings.Read] decode Config.Nodes.
+type nodeList []Node
 
-// UnmarshalYAML decodes a YAML value by the rules of [Node.UnmarshalJSON].
-func (n *Node) UnmarshalYAML(unmarshal func(any) error) error {
-	value, err := settings.Decode(unmarshal, "node")
-	if err != nil {
-		return configError(err)
-	}
-	return n.set(value)
-}
-
-// set replaces n with a decoded node. On error, n is unchanged.
-func (n *Node) set(value any) error {
-	if value == nil {
-		return nil
-	}
-	parsed, err := settings.ParseNode(value, "node")
-	if err != nil {
-		return configError(err)
-	}
-	*n = Node(parsed)
-	return nil
-}
-
-// MarshalJSON encodes the node as a mapping that [Node.UnmarshalJSON] accepts.
-// It omits usernames, passwords, Credentials, Dialer and the contents of
-// TLSConfig. A node created by [Client] is encoded by name and cannot be
-// decoded.
-func (n Node) MarshalJSON() ([]byte, error) { return json.Marshal(n.encodable()) }
-
-// MarshalYAML returns the mapping of [Node.MarshalJSON] for a YAML encoder.
-func (n Node) MarshalYAML() (any, error) { return n.encodable(), nil }
-
-// encodable returns the settings of n that are safe to show.
-func (n Node) encodable() any {
-	name := n.String()
-	switch {
-	case name == invalidNode:
-		return invalidNode
-	case n.Client != nil:
-		return map[string]any{"client": name}
-	}
-	return settings.Written(map[string]any{
-		"host":            n.Host,
-		"port":            n.Port,
-		"socket":          n.Socket,
-		"db":              n.DB,
-		"tls":             n.TLS || n.TLSConfig != nil,
-		"cluster":         n.Cluster,
-		"sentinels":       n.Sentinels,
-		"master":          n.Master,
-		"sentinel_tls":    n.SentinelTLS,
-		"replicas":        n.Replicas,
-		"timeout":         n.ConnectTimeout,
-		"client_name":     n.ClientName,
-		"tls_server_name": n.ServerName,
-	})
+// Set replaces the list with the result of ParseNodes.
+func (l *nodeList) Set(value any) (err error) {
+	*l, err = ParseNodes(value)
+	return err
 }

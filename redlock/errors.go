@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-multierror"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/vote"
 )
 
@@ -200,4 +201,13 @@ func (m *Manager) quorumError(ctx context.Context, op, resource string, outcome 
 		Yes: t.Yes, No: t.No, Failed: t.Failed, Total: t.Total,
 		outcome: outcome, ctxErr: ctx.Err(), nodes: m.nodeErrors(v),
 	}
+}
+
+// configError converts a *settings.Error to a *ConfigError. It returns other
+// errors unchanged.
+func configError(err error) error {
+	if invalid, ok := errors.AsType[*settings.Error](err); ok {
+		return (*ConfigError)(invalid)
+	}
+	return err
 }
