@@ -14,7 +14,6 @@ import (
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/queue"
-	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/tasks"
 	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/internal/wait"
@@ -55,66 +54,6 @@ type Manager struct {
 	closed chan struct{}  // closed when Close has finished
 	calls  *tasks.Calls   // the calls in progress
 	tasks  sync.WaitGroup // the goroutines that outlive a call
-}
-
-// Open returns a Manager with default settings for the nodes at uris. Without uris it uses
-// redis://localhost:6379.
-func Open(uris ...string) (*Manager, error) {
-	if len(uris) == 0 {
-		return New(Config{})
-	}
-	nodes, err := ParseNodes(uris)
-	if err != nil {
-		return nil, err
-	}
-	return New(Config{Nodes: nodes})
-}
-
-// New returns a Manager, or a *[ConfigError] if a setting is invalid. It does no I/O: the
-// Manager connects on first use. Call [Manager.Ping] to check the nodes at startup.
-func New(cfg Config, opts ...Option) (*Manager, error) {
-	cfg, err := cfg.withDefaults()
-	if err != nil {
-		return nil, err
-	}
-	m := &Manager{
-		cfg:       &cfg,
-		createdAt: time.Now(),
-		log:       slog.New(slog.DiscardHandler),
-		held:      newLockTable(),
-		closed:    make(chan struct{}),
-		calls:     tasks.NewCalls(),
-
-		newSurveys:    semaphore.NewWeighted(maxSurveyedKeys),
-		waiterSurveys: semaphore.NewWeighted(maxSurveyedKeys),
-	}
-	for i, opt := range opts {
-		if opt == nil {
-			return nil, configErrorf(settings.AtIndex("opts", i), "expected an option, got nil")
-		}
-		opt.option(m)
-	}
-	if m.log == nil {
-		return nil, configErrorf("WithLogger", "expected a logger, got nil; omit the option to log nothing")
-	}
-	m.ctx, m.cancel = context.WithCancel(context.Background())
-	m.events = tasks.NewEvents(&m.tasks)
-	m.scheduler = newScheduler()
-	m.quorum = vote.NewQuorum(m.ctx, m.newNodes(), cfg.reconnectTimeout())
-	m.queues = queue.NewClient(m.quorum.Nodes, cfg.Owner)
-	m.waiters = m.newRoom()
-	m.sweeper = newSweeper(m)
-	m.finalizer = &finalizer{nodes: m.quorum.Nodes, scheduler: m.scheduler}
-	for i := range cfg.Nodes {
-		if cfg.Nodes[i].ImplicitHost {
-			m.log.Warn("redlock: no host is configured, so localhost is used; locks may not exclude other machines",
-				"setting", settings.AtIndex("nodes", i))
-		}
-	}
-	if n := len(cfg.Nodes); n%2 == 0 {
-		m.log.Warn(fmt.Sprintf("redlock: %d nodes tolerate no more failures than %d would; an odd number is better", n, n-1))
-	}
-	return m, nil
 }
 
 // Lock acquires resource, waiting for its holder if necessary. Waiters are served in the order of

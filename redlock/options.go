@@ -2,7 +2,6 @@ package redlock
 
 import (
 	"cmp"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -11,20 +10,6 @@ import (
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/settings"
 )
-
-// An Option configures a [Manager] with something that a file cannot express. See also [Config].
-type Option interface{ option(*Manager) }
-
-type optionFunc func(*Manager)
-
-func (f optionFunc) option(m *Manager) { f(m) }
-
-// WithLogger sets the logger for node health, lost locks and configuration warnings. By default
-// nothing is logged.
-func WithLogger(logger *slog.Logger) Option { return optionFunc(func(m *Manager) { m.log = logger }) }
-
-// WithHooks sets the functions that the manager calls on events.
-func WithHooks(hooks Hooks) Option { return optionFunc(func(m *Manager) { m.hooks = hooks }) }
 
 // A LockOption configures one acquisition.
 type LockOption interface{ lockOption(*lockOptions) }
