@@ -3,8 +3,14 @@ package redlock
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/vote"
@@ -102,4 +108,139 @@ func majorityTTL(holders vote.Votes) time.Duration {
 	slices.Sort(expiring)
 	ascending := append(expiring, persistent...)
 	return ascending[len(ascending)-vote.Majority(len(holders))]
+}
+
+// State is the result of [Manager.Inspect]. Its fields hold complete tokens, but printing it or
+// encoding it as JSON shortens them.
+type State struct {
+	Resource string
+	Locked   bool // the key exists on a majority of the nodes, whatever its value
+
+	// These describe the holder. They are zero if no token has a majority.
+	Token     string
+	Owner     string        // the holder's Config.Owner; empty unless this library generated the token
+	Remaining time.Duration // how long a majority keeps the lock; negative if it does not expire
+	Fence     uint64        // the fencing token, or 0
+
+	// Shared means that readers hold the resource; see [WithShared]. Remaining is then that of the last, and
+	// there is no Token or Owner. Reading counts them, and Readers has their Config.Owner; of very many, only some.
+	Shared  bool     `json:",omitempty"`
+	Reading int      `json:",omitempty"`
+	Readers []string `json:",omitempty"`
+
+	Nodes []NodeState // in the order of Config.Nodes
+
+	// Waiting counts the entries in the queue on the nodes. A manager has one for all its writers, one
+	// for each reader, and with [WithPermits] up to one for each permit.
+	// Waiters has their Config.Owner in the order in
+	// which they will be served; of very many, only the first. Both are zero if the nodes refuse the queue.
+	Waiting int      `json:",omitempty"`
+	Waiters []string `json:",omitempty"`
+}
+
+// NodeState is one node's view of a resource. Token is empty if the node has no lock, or only readers.
+type NodeState struct {
+	Node      string
+	Token     string
+	Owner     string
+	Remaining time.Duration // negative if the key does not expire
+	Err       error         // why the node did not reply, or why the key could not be read
+	Shared    bool          `json:",omitempty"` // readers hold the key
+}
+
+// These types have no methods, so that printing them does not recurse.
+type (
+	plainState     State
+	plainNodeState NodeState
+)
+
+func (s State) shortened() plainState {
+	s.Token = shorten(s.Token)
+	return plainState(s)
+}
+
+func (s NodeState) shortened() plainNodeState {
+	s.Token = shorten(s.Token)
+	return plainNodeState(s)
+}
+
+// Format implements [fmt.Formatter]. It shortens the tokens and quotes unprintable strings.
+func (s State) Format(f fmt.State, verb rune) {
+	plain := s.shortened()
+	if !escapesStrings(f, verb) {
+		plain.Resource = quoteUnprintable(plain.Resource)
+		plain.Token = quoteUnprintable(plain.Token)
+		plain.Owner = quoteUnprintable(plain.Owner)
+		plain.Waiters = quoteAllUnprintable(plain.Waiters)
+		plain.Readers = quoteAllUnprintable(plain.Readers)
+	}
+	formatAs(f, verb, plain)
+}
+
+// Format implements [fmt.Formatter]. It shortens the token and quotes unprintable strings.
+func (s NodeState) Format(f fmt.State, verb rune) {
+	plain := s.shortened()
+	if !escapesStrings(f, verb) {
+		plain.Node = quoteUnprintable(plain.Node)
+		plain.Token = quoteUnprintable(plain.Token)
+		plain.Owner = quoteUnprintable(plain.Owner)
+		if message := fmt.Sprint(s.Err); !isPrintable(message) {
+			plain.Err = errors.New(strconv.Quote(message))
+		}
+	}
+	formatAs(f, verb, plain)
+}
+
+// escapesStrings reports whether package fmt escapes strings itself for verb.
+func escapesStrings(f fmt.State, verb rune) bool {
+	goSyntax := verb == 'v' && f.Flag('#')
+	return goSyntax || strings.ContainsRune("qxX", verb)
+}
+
+func isPrintable(s string) bool {
+	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return !strconv.IsGraphic(r) })
+}
+
+// quoteUnprintable quotes s if it could control a terminal or forge a log line.
+func quoteUnprintable(s string) string {
+	if isPrintable(s) {
+		return s
+	}
+	return strconv.Quote(s)
+}
+
+func quoteAllUnprintable(all []string) []string {
+	quoted := slices.Clone(all)
+	for i, s := range all {
+		quoted[i] = quoteUnprintable(s)
+	}
+	return quoted
+}
+
+// MarshalJSON implements [json.Marshaler]. It shortens the tokens.
+func (s State) MarshalJSON() ([]byte, error) { return json.Marshal(s.shortened()) }
+
+// MarshalJSON implements [json.Marshaler]. It shortens the token, and writes Err as a string.
+func (s NodeState) MarshalJSON() ([]byte, error) {
+	var message string
+	if s.Err != nil {
+		message = s.Err.Error()
+	}
+	return json.Marshal(struct {
+		plainNodeState
+		Err string `json:",omitempty"`
+	}{s.shortened(), message})
+}
+
+// formatAs prints a substitute for a value, with the caller's verb and flags.
+func formatAs(f fmt.State, verb rune, substitute any) {
+	fmt.Fprintf(f, fmt.FormatString(f, verb), substitute)
+}
+
+// shorten returns enough of a token to recognize it, but too little to use it.
+func shorten(token string) string {
+	if token == "" {
+		return ""
+	}
+	return token[:min(8, len(token)/4)] + "..."
 }
