@@ -96,16 +96,6 @@ func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 	})
 }
 
-// WithPermits treats the resource as a semaphore with 1 to 1024 permits, and acquires any one of
-// them. Each permit is a lock of its own, from "resource:0" to "resource:n-1", which [Lock.Resource]
-// returns. All users of the resource must give the same n. It cannot be passed to [Manager.Resume].
-func WithPermits(n int) LockOption {
-	return lockOptionFunc(func(o *lockOptions) {
-		o.check.that(n >= 1 && n <= maxPermits, "WithPermits", "expected 1 to %d permits, got %d", maxPermits, n)
-		o.permits = n
-	})
-}
-
 // WithoutBarging makes [Manager.TryLock] return [ErrTaken], without I/O, if the manager has seen others
 // wait for the resource in the last second. Use it where TryLock is a shortcut before [Manager.Lock],
 // so that a loop does not overtake them again and again.

@@ -12,6 +12,16 @@ import (
 	"github.com/redlock-go/redlock/internal/wait"
 )
 
+// WithPermits treats the resource as a semaphore with 1 to 1024 permits, and acquires any one of
+// them. Each permit is a lock of its own, from "resource:0" to "resource:n-1", which [Lock.Resource]
+// returns. All users of the resource must give the same n. It cannot be passed to [Manager.Resume].
+func WithPermits(n int) LockOption {
+	return lockOptionFunc(func(o *lockOptions) {
+		o.check.that(n >= 1 && n <= maxPermits, "WithPermits", "expected 1 to %d permits, got %d", maxPermits, n)
+		o.permits = n
+	})
+}
+
 // maxSurveyedKeys limits the keys of the surveys in flight. On a cluster, each is a command.
 const maxSurveyedKeys = 2 * maxPermits
 
