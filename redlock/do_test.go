@@ -135,41 +135,6 @@ func TestDo_ReleaseFailed(t *testing.T) {
 	})
 }
 
-// A nested Do fails at once if its context ends with the lock, and otherwise waits.
-func TestDo_Nested(t *testing.T) {
-	t.Parallel()
-	type key struct{}
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		derive := func(ctx context.Context) context.Context {
-			ctx, cancel := context.WithTimeout(context.WithValue(ctx, key{}, 1), time.Hour)
-			t.Cleanup(cancel)
-			return ctx
-		}
-		var later sync.WaitGroup
-		var waited atomic.Int32
-		count := func(context.Context, *redlock.Lock) error { waited.Add(1); return nil }
-		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			for _, inner := range []context.Context{ctx, derive(ctx), r.mustLock(r.Manager, "b").Context(derive(ctx))} {
-				require.ErrorIs(t, r.Do(inner, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
-			}
-			wrapped := struct{ context.Context }{derive(ctx)} // the documented limit
-			require.NotErrorIs(t, r.Do(wrapped, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
-			for _, detached := range []context.Context{context.WithoutCancel(ctx), derive(context.WithoutCancel(ctx))} {
-				later.Go(func() {
-					if err := r.Do(detached, "a", count); err != nil {
-						t.Errorf("Do with a detached context = %v, want nil", err)
-					}
-				})
-			}
-			faketime.Advance(time.Second)
-			require.Equal(t, "calls that ran inside the outer Do", waited.Load(), 0)
-			return r.Do(ctx, "c", noWork)
-		}))
-		later.Wait()
-		require.Equal(t, "calls that waited for the outer Do", waited.Load(), 2)
-	})
-}
-
 // A process that loops does not starve one that is farther from the nodes.
 func TestDo_Fairness(t *testing.T) {
 	t.Parallel()

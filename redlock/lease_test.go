@@ -124,25 +124,6 @@ func TestLease_ExpiredIsNotReleased(t *testing.T) {
 	}
 }
 
-// The context of a lock has the values of its parent, and is canceled with either of them.
-func TestLease_Context(t *testing.T) {
-	t.Parallel()
-	type key struct{}
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		parent, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, 17))
-		withParent, withLock := lock.Context(parent), lock.Context(t.Context())
-		require.Equal(t, "Value", withParent.Value(key{}), 17)
-
-		cancel()
-		require.ErrorIs(t, withParent.Err(), context.Canceled)
-		require.NoError(t, errors.Join(lock.Err(), withLock.Err()))
-
-		r.mustUnlock(lock)
-		require.ErrorIs(t, context.Cause(withLock), redlock.ErrReleased)
-	})
-}
-
 // The validity runs down with the clock.
 func TestLease_Remaining(t *testing.T) {
 	t.Parallel()

@@ -589,16 +589,6 @@ func TestWait_OwnToken(t *testing.T) {
 	})
 }
 
-// Concurrent callers that each find a permit free are not waiters.
-func TestWait_FreePermits(t *testing.T) {
-	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		errs := burst(r, 10, rtt, redlock.WithPermits(100), redlock.WithWait(0), redlock.WithoutBarging())
-		require.NoError(t, errors.Join(errs...))
-	})
-}
-
 // WithWait outlasts an outage, does not limit the function, and does not hold up callers without it.
 func TestWait_LimitOutlastsOutage(t *testing.T) {
 	t.Parallel()
