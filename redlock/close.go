@@ -89,8 +89,8 @@ func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
 			continue
 		}
 		m.queueHook(m.hooks.Released, l, nil)
-		op := node.Release(l.entry)
-		if l.chosen != nil && l.entry.NoExpiry {
+		op := node.Release(l.record)
+		if l.chosen != nil && l.record.NoExpiry {
 			permanent = append(permanent, l.chosen)
 			continue
 		}

@@ -34,7 +34,7 @@ func (m *Manager) extend(ctx context.Context, l *Lock, e extension) error {
 	if err != nil {
 		return err
 	}
-	if l.entry.NoExpiry {
+	if l.record.NoExpiry {
 		return ErrNoExpiry
 	}
 	if err := beginExtending(ctx, l); err != nil {
@@ -49,7 +49,7 @@ func (m *Manager) extend(ctx context.Context, l *Lock, e extension) error {
 		}
 		ttl = m.cfg.ttlFor(left + e.by)
 	}
-	l.entry.NoteTTL(ttl)
+	l.record.NoteTTL(ttl)
 	return m.confirm(ctx, confirmation{lock: l, op: "extend", start: start, ttl: ttl})
 }
 
@@ -84,11 +84,11 @@ type confirmation struct {
 func (c confirmation) nodeOp() (op node.Op) {
 	switch {
 	case c.ttl == 0:
-		op = node.Check(c.lock.entry)
-	case c.lock.entry.NoExpiry:
-		op = node.Persist(c.lock.entry) // a repaired key has a TTL
+		op = node.Check(c.lock.record)
+	case c.lock.record.NoExpiry:
+		op = node.Persist(c.lock.record) // a repaired key has a TTL
 	default:
-		op = node.Extend(c.lock.entry, c.ttl)
+		op = node.Extend(c.lock.record, c.ttl)
 	}
 	op.Round = c.lock.lease.nextRound()
 	return op

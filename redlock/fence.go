@@ -53,7 +53,7 @@ func (m *Manager) storeFence(ctx context.Context, op string, l *Lock, grants vot
 	for i, grant := range grants {
 		switch {
 		case grant.Vote == node.Yes && grant.Fence != l.Fence():
-			r.SendTo(i, new(node.SetFence(l.entry, grant.Fence)))
+			r.SendTo(i, new(node.SetFence(l.record, grant.Fence)))
 		case grant.Vote == node.Pending:
 			r.Receive(i, node.Failure(grant.Err))
 		default:

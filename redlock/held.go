@@ -15,9 +15,9 @@ func (m *Manager) Held() []*Lock {
 
 // hold makes l one of the manager's locks and starts its timer.
 func (m *Manager) hold(l *Lock) error {
-	if l.entry.Token.Given() {
+	if l.record.Token.Given() {
 		for _, n := range m.quorum.Nodes {
-			n.Inherit(l.entry)
+			n.Inherit(l.record)
 		}
 	}
 	replaced, err := m.held.add(l)
@@ -49,11 +49,11 @@ func (t *lockTable) add(l *Lock) (replaced []*Lock, err error) {
 	if t.locks == nil {
 		return nil, ErrClosed
 	}
-	key := l.entry.Key
+	key := l.record.Key
 	if writer := t.locks[key]; writer != nil {
 		replaced = append(replaced, writer)
 	}
-	if !l.entry.Shared {
+	if !l.record.Shared {
 		if readers := t.readers[key]; readers != nil {
 			replaced = slices.Collect(maps.Keys(readers))
 			delete(t.readers, key)
@@ -72,8 +72,8 @@ func (t *lockTable) add(l *Lock) (replaced []*Lock, err error) {
 func (t *lockTable) remove(l *Lock) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch key := l.entry.Key; {
-	case l.entry.Shared:
+	switch key := l.record.Key; {
+	case l.record.Shared:
 		delete(t.readers[key], l)
 		if len(t.readers[key]) == 0 {
 			delete(t.readers, key)

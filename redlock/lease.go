@@ -200,7 +200,7 @@ func (m *Manager) age(l *Lock, t time.Time) time.Duration {
 
 // atMaxHold reports whether the validity of l has reached the limit set by WithMaxHold.
 func (m *Manager) atMaxHold(l *Lock) bool {
-	return !l.entry.NoExpiry && m.age(l, l.Until()) >= l.lease.maxHold
+	return !l.record.NoExpiry && m.age(l, l.Until()) >= l.lease.maxHold
 }
 
 // timeoutsFor returns the timeouts for ttl, limited to the remaining validity of l. Half of that

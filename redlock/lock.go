@@ -17,14 +17,14 @@ import (
 // A nil or zero Lock, as a mock may return it, has ended: it is not valid, and returns [ErrNotHeld].
 type Lock struct {
 	m      *Manager
-	entry  *node.Entry  // what the nodes store
+	record *node.Record // what the nodes store
 	turn   *wait.Turn   // its place in the queue of waiters, or nil
 	chosen *chosenToken // nil unless the caller chose the token
 	carry  any
 	lease  lease
 }
 
-// isZero reports whether l is nil or the zero value, and so has no manager and no entry.
+// isZero reports whether l is nil or the zero value, and so has no manager and no record.
 func (l *Lock) isZero() bool { return l == nil || l.m == nil }
 
 // Resource returns the name of the locked resource, without [Config.KeyPrefix].
@@ -32,7 +32,7 @@ func (l *Lock) Resource() string {
 	if l.isZero() {
 		return ""
 	}
-	return strings.TrimPrefix(l.entry.Key, l.m.cfg.KeyPrefix)
+	return strings.TrimPrefix(l.record.Key, l.m.cfg.KeyPrefix)
 }
 
 // Token returns the value that proves ownership of the lock. See [Manager.Resume].
@@ -40,7 +40,7 @@ func (l *Lock) Token() string {
 	if l.isZero() {
 		return ""
 	}
-	return l.entry.Token.Text()
+	return l.record.Token.Text()
 }
 
 // Fence returns the lock's fencing token, or 0 if it was acquired without [WithFence].
@@ -48,7 +48,7 @@ func (l *Lock) Fence() uint64 {
 	if l.isZero() {
 		return 0
 	}
-	return l.entry.Fence
+	return l.record.Fence
 }
 
 // Carry returns the value given to [WithCarry].
@@ -61,7 +61,7 @@ func (l *Lock) Carry() any {
 
 // TTL returns the TTL with which the lock was acquired, or 0 if it does not expire.
 func (l *Lock) TTL() time.Duration {
-	if l.isZero() || l.entry.NoExpiry {
+	if l.isZero() || l.record.NoExpiry {
 		return 0
 	}
 	return l.lease.ttl

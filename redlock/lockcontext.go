@@ -29,7 +29,7 @@ func (m *Manager) enclosingLock(ctx context.Context, key string) *Lock {
 		if !ok || !canceledWith(ctx, c) {
 			return nil
 		}
-		if c.lock.m == m && c.lock.entry.Key == key && c.lock.Valid() {
+		if c.lock.m == m && c.lock.record.Key == key && c.lock.Valid() {
 			return c.lock
 		}
 		ctx = c.parent

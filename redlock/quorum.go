@@ -65,10 +65,10 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 		token = node.GivenToken(o.token)
 	}
 	l := &Lock{
-		m:     m,
-		entry: node.NewEntry(a.key, token, len(m.quorum.Nodes), o.reusableToken),
-		turn:  a.turn,
-		carry: o.carry,
+		m:      m,
+		record: node.NewRecord(a.key, token, len(m.quorum.Nodes), o.reusableToken),
+		turn:   a.turn,
+		carry:  o.carry,
 		lease: lease{
 			ttl:        o.ttl,
 			acquiredAt: start.Sub(m.createdAt),
@@ -76,12 +76,12 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 			autoRenew:  o.autoRenew,
 		},
 	}
-	l.entry.Shared = o.shared
+	l.record.Shared = o.shared
 	if o.reusableToken {
 		l.chosen = &chosenToken{m: m, lock: l}
 	}
 	l.lease.until = m.validUntil(l, start, o.ttl)
-	l.entry.NoteTTL(o.ttl)
+	l.record.NoteTTL(o.ttl)
 	return l
 }
 
@@ -89,15 +89,15 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 func (a *acquisition) acquireOp(l *Lock) node.Op {
 	switch {
 	case a.opts.shared && a.hasTurn:
-		return node.AcquireOrRead(l.entry, a.opts.ttl)
+		return node.AcquireOrRead(l.record, a.opts.ttl)
 	case a.opts.shared:
-		return node.Arrive(node.AcquireOrRead(l.entry, a.opts.ttl))
+		return node.Arrive(node.AcquireOrRead(l.record, a.opts.ttl))
 	case a.opts.fence:
-		return node.AcquireFenced(l.entry, a.opts.ttl)
+		return node.AcquireFenced(l.record, a.opts.ttl)
 	case a.usesScript():
-		return node.AcquireOrRead(l.entry, a.opts.ttl)
+		return node.AcquireOrRead(l.record, a.opts.ttl)
 	}
-	return node.Acquire(l.entry, a.opts.ttl)
+	return node.Acquire(l.record, a.opts.ttl)
 }
 
 // usesScript reports whether the next attempt needs more than SET NX can do.
@@ -148,8 +148,8 @@ func (a *acquisition) explainFailure(ctx context.Context, v vote.Votes) error {
 
 // rollBack releases the keys of a failed attempt.
 func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
-	l.entry.End()
-	op := node.Release(l.entry)
+	l.record.End()
+	op := node.Release(l.record)
 	// Waking the waiters would only split the next vote. But an interrupted attempt may have
 	// won, and made their attempts fail.
 	op.Quiet = !a.m.interrupted(ctx)
@@ -164,7 +164,7 @@ func (a *acquisition) rollBack(ctx context.Context, l *Lock) {
 func (a *acquisition) establish(ctx context.Context, l *Lock) error {
 	if a.opts.fence {
 		grants := a.last.Votes()
-		l.entry.Fence = highestFence(grants)
+		l.record.Fence = highestFence(grants)
 		if err := a.m.storeFence(ctx, "lock", l, grants); err != nil {
 			return err
 		}
@@ -182,7 +182,7 @@ func (a *acquisition) establish(ctx context.Context, l *Lock) error {
 func (a *acquisition) persist(ctx context.Context, l *Lock) error {
 	timeout := a.m.timeoutsFor(l, a.opts.ttl)
 	removeExpiry(l)
-	r := a.m.quorum.Send(node.Persist(l.entry))
+	r := a.m.quorum.Send(node.Persist(l.record))
 	if !r.Wait(ctx, timeout, vote.Tally.Decided).Won() {
 		return a.m.quorumError(ctx, "lock", a.opts.resource, ErrNoQuorum, r.Votes())
 	}
@@ -192,7 +192,7 @@ func (a *acquisition) persist(ctx context.Context, l *Lock) error {
 // removeExpiry marks a lock that is not held yet as one without expiry. Its renewals only confirm
 // and repair it.
 func removeExpiry(l *Lock) {
-	l.entry.NoExpiry = true
+	l.record.NoExpiry = true
 	l.lease.until = time.Time{}
 	l.lease.autoRenew = true
 }

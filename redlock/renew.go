@@ -139,7 +139,7 @@ func (m *Manager) nextRenewal(l *Lock) time.Duration {
 	}
 	interval := m.cfg.renewInterval(l.lease.ttl)
 	delay := interval - vote.Jitter(interval/10)
-	if !l.entry.NoExpiry && !m.atMaxHold(l) {
+	if !l.record.NoExpiry && !m.atMaxHold(l) {
 		delay += l.Remaining() - m.cfg.validity(l.lease.ttl) // Extend or Resume may have set another TTL
 	}
 	return min(delay, maxRenewInterval-vote.Jitter(min(interval, maxRenewInterval)/5))

@@ -16,7 +16,7 @@ func allowsRepair(l *Lock, t vote.Tally) bool {
 	return t.Won() || t.Divided() && t.Decided() && !t.Premature && isIntact(l)
 }
 
-func isIntact(l *Lock) bool { return !l.entry.LostKeySince(l.lease.lastWonRound()) }
+func isIntact(l *Lock) bool { return !l.record.LostKeySince(l.lease.lastWonRound()) }
 
 // repairAfter repairs the nodes that lacked the key in round r, including those that reply later.
 func (m *Manager) repairAfter(l *Lock, r *vote.Round) {
@@ -28,7 +28,7 @@ func (m *Manager) repairAfter(l *Lock, r *vote.Round) {
 			m.spreadTo(l, n) // the next round shows whether the repair succeeded
 		case result.Unreachable: // it may have restarted, and have returned during the round
 			m.spreadTo(l, n)
-		case result.Vote == node.Failed && !n.Holds(l.entry):
+		case result.Vote == node.Failed && !n.Holds(l.record):
 			m.spreadTo(l, n)
 		case r.Tally().Yes == len(m.quorum.Nodes):
 			l.lease.resetSpreadDelay()
@@ -43,10 +43,10 @@ func (m *Manager) repair(l *Lock, n *node.Node, round uint32) {
 		return
 	}
 	ttl := l.lease.ttl // for a lock without expiry; the next renewal removes it
-	if !l.entry.NoExpiry {
+	if !l.record.NoExpiry {
 		ttl = m.cfg.ttlFor(left)
 	}
-	op := node.Repair(l.entry, ttl)
+	op := node.Repair(l.record, ttl)
 	op.Round = round
 	n.Post(op)
 }
@@ -74,6 +74,6 @@ func (m *Manager) align(l *Lock, n *node.Node, result *node.Result) {
 	if result.Vote != node.Yes {
 		m.spreadTo(l, n)
 	} else if result.Fence != l.Fence() {
-		n.Post(node.SetFence(l.entry, result.Fence))
+		n.Post(node.SetFence(l.record, result.Fence))
 	}
 }

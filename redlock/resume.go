@@ -45,7 +45,7 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 	start := time.Now()
 	l := a.newLock(start)
 	for _, n := range m.quorum.Nodes {
-		n.Protect(l.entry)
+		n.Protect(l.record)
 	}
 	keys := m.quorum.RunOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
 	holders := holdersOf(keys, a.opts.token)
@@ -98,7 +98,7 @@ func (a *acquisition) restoreValidity(ctx context.Context, l *Lock, start time.T
 // adopt restores the fencing token of l, and makes the manager responsible for its keys.
 func (a *acquisition) adopt(ctx context.Context, l *Lock, holders vote.Votes) error {
 	m := a.m
-	l.entry.Fence = storedFence(holders)
+	l.record.Fence = storedFence(holders)
 	if a.opts.fence && l.Fence() == 0 {
 		return configErrorf("WithFence", "the lock was acquired without a fencing token")
 	}
@@ -106,8 +106,8 @@ func (a *acquisition) adopt(ctx context.Context, l *Lock, holders vote.Votes) er
 		return err
 	}
 	for i, n := range m.quorum.Nodes {
-		l.entry.NoteTTL(holders[i].TTL)
-		n.Adopt(l.entry, holders[i].Vote)
+		l.record.NoteTTL(holders[i].TTL)
+		n.Adopt(l.record, holders[i].Vote)
 	}
 	if err := m.hold(l); err != nil {
 		return err

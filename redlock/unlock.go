@@ -18,7 +18,7 @@ func (m *Manager) end(l *Lock, cause error) bool {
 	if !l.lease.end(cause) {
 		return false
 	}
-	l.entry.End()
+	l.record.End()
 	m.scheduler.timerOf(l).Remove(l)
 	return true
 }
@@ -50,7 +50,7 @@ func (m *Manager) release(ctx context.Context, l *Lock) error {
 	}
 	return m.concludeRelease(ctx, l, vote.RetryOnce(ctx, func() *vote.Round {
 		defer m.leaveRelease(m.enterRelease(ctx))
-		return m.releaseAndWait(ctx, l, node.Release(l.entry), vote.Tally.Decided)
+		return m.releaseAndWait(ctx, l, node.Release(l.record), vote.Tally.Decided)
 	}))
 }
 
@@ -62,20 +62,20 @@ func (m *Manager) releaseAndWait(ctx context.Context, l *Lock, op node.Op, until
 	if r.Wait(ctx, timeout, until).MajorityReplied() && r.Handoff != nil {
 		m.quorum.Sleep(context.Background(), timeout.Straggler, r.Handoff.Done())
 	}
-	if !l.entry.Shared { // the nodes keep a reader from passing a waiter
-		m.waiters.Notified(l.entry.Key, l.turn, r.Subscribers())
+	if !l.record.Shared { // the nodes keep a reader from passing a waiter
+		m.waiters.Notified(l.record.Key, l.turn, r.Subscribers())
 	}
 	return r
 }
 
 // concludeRelease returns the result of Unlock.
 func (m *Manager) concludeRelease(ctx context.Context, l *Lock, r *vote.Round) error {
-	l.entry.Unreserve()
+	l.record.Unreserve()
 	switch t := r.Tally(); {
 	case t.Rejected() && keysOutstanding(l): // else the keys have merely expired meanwhile
 		return m.quorumError(ctx, "unlock", l.Resource(), ErrLost, r.Votes())
 	case !t.MajorityReplied():
-		l.entry.Reserve(l.Until())
+		l.record.Reserve(l.Until())
 		return m.quorumError(ctx, "unlock", l.Resource(), ErrNoQuorum, r.Votes())
 	}
 	l.lease.released = true
@@ -83,7 +83,7 @@ func (m *Manager) concludeRelease(ctx context.Context, l *Lock, r *vote.Round) e
 }
 
 // keysOutstanding reports whether the keys of an ended lock cannot have expired yet.
-func keysOutstanding(l *Lock) bool { return l.entry.NoExpiry || before(time.Now(), l.Until()) }
+func keysOutstanding(l *Lock) bool { return l.record.NoExpiry || before(time.Now(), l.Until()) }
 
 // enterRelease waits for room for a release, which is sent even if ctx ends first. A burst of deferred
 // Unlocks, whose contexts are done already, must still wait, or it would overflow the nodes' queues.
@@ -104,7 +104,7 @@ func (m *Manager) leaveRelease(entered bool) {
 func (m *Manager) sendRelease(l *Lock, op node.Op) *vote.Round {
 	handoff := l.turn.Handoff()
 	// A handoff would overtake a batch, which also knows neither deadlines nor readers.
-	op.Batchable = handoff == nil && op.TooLate == nil && !l.entry.Shared
+	op.Batchable = handoff == nil && op.TooLate == nil && !l.record.Shared
 	r := m.quorum.SendWithHandoff(op, handoff)
 	m.unlist(l)
 	return r
@@ -128,7 +128,7 @@ func (m *Manager) lose(l *Lock, cause error) {
 		if l.chosen != nil {
 			l.chosen.lose(cause)
 		} else {
-			m.sendRelease(l, node.Release(l.entry)) // after forget, this only wakes the next waiter
+			m.sendRelease(l, node.Release(l.record)) // after forget, this only wakes the next waiter
 		}
 		m.log.Warn("redlock: lock expired or was lost", "resource", l.Resource(), "carry", l.carry, "error", cause)
 		m.queueHook(m.hooks.Lost, l, cause)
@@ -138,15 +138,15 @@ func (m *Manager) lose(l *Lock, cause error) {
 // forget makes sure that this manager never releases the keys of l.
 func (m *Manager) forget(l *Lock) {
 	for _, n := range m.quorum.Nodes {
-		n.Forget(l.entry)
+		n.Forget(l.record)
 	}
 }
 
 // unlist removes an ended lock from the manager, and ends its turn.
 func (m *Manager) unlist(l *Lock) {
 	m.held.remove(l)
-	if !l.entry.Shared { // other readers may remain
-		m.waiters.Ended(l.entry.Key, l.turn)
+	if !l.record.Shared { // other readers may remain
+		m.waiters.Ended(l.record.Key, l.turn)
 	}
 }
 

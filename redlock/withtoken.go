@@ -108,12 +108,12 @@ type chosenToken struct {
 
 // release implements Unlock.
 func (c *chosenToken) release(ctx context.Context) error {
-	entry := c.lock.entry
-	if c.sent && !entry.Reserved() {
+	record := c.lock.record
+	if c.sent && !record.Reserved() {
 		return ErrReleased // the token may have a new user
 	}
 	var r *vote.Round
-	if entry.NoExpiry {
+	if record.NoExpiry {
 		r = c.releaseInTwoSteps(ctx)
 	} else {
 		r = c.releaseAndRecover(ctx)
@@ -144,7 +144,7 @@ func (c *chosenToken) releaseRound(ctx context.Context) *vote.Round {
 	c.locateKeys(ctx)
 	var returned atomic.Bool
 	defer returned.Store(true)
-	op := node.Release(c.lock.entry)
+	op := node.Release(c.lock.record)
 	op.TooLate = func() bool { return returned.Load() || !keysOutstanding(c.lock) }
 	return c.m.releaseAndWait(ctx, c.lock, op, vote.Tally.Complete)
 }
@@ -152,20 +152,20 @@ func (c *chosenToken) releaseRound(ctx context.Context) *vote.Round {
 // locateKeys checks the nodes that may have the key, so that it can be released where it exists.
 func (c *chosenToken) locateKeys(ctx context.Context) {
 	m, l := c.m, c.lock
-	if !m.quorum.Any(func(n *node.Node) bool { return n.MayHold(l.entry) && !n.Holds(l.entry) }) {
+	if !m.quorum.Any(func(n *node.Node) bool { return n.MayHold(l.record) && !n.Holds(l.record) }) {
 		return
 	}
 	timeout := m.releaseTimeouts(l)
-	if !l.entry.NoExpiry {
+	if !l.record.NoExpiry {
 		timeout = timeout.AtMost(time.Until(l.Until()) / 2)
 	}
-	m.quorum.Send(node.Check(l.entry)).Wait(ctx, timeout, vote.Tally.Complete)
+	m.quorum.Send(node.Check(l.record)).Wait(ctx, timeout, vote.Tally.Complete)
 }
 
 // verifyRelease checks the nodes whose reply to a release was lost, and returns the corrected votes.
 func (c *chosenToken) verifyRelease(ctx context.Context, release *vote.Round) *vote.Round {
 	m, l := c.m, c.lock
-	checks := m.quorum.Run(ctx, m.quorum.HolderCalls, node.Check(l.entry), m.cfg.timeouts(l.lease.ttl), vote.Tally.Complete)
+	checks := m.quorum.Run(ctx, m.quorum.HolderCalls, node.Check(l.record), m.cfg.timeouts(l.lease.ttl), vote.Tally.Complete)
 	stillThere := checks.Votes()
 	corrected := m.quorum.NewRound()
 	for i, result := range release.Votes() {
@@ -183,7 +183,7 @@ func (c *chosenToken) rollBack(ctx context.Context, op node.Op, v vote.Votes) {
 	switch {
 	case holderMayNeedOurKeys(v):
 		c.abandon()
-	case !l.entry.NoExpiry:
+	case !l.record.NoExpiry:
 		m.quorum.Send(c.timely(op))
 	case m.interrupted(ctx): // there is no time for two steps, and nothing else will remove the keys
 		op.TooLate = after(m.cfg.timeouts(l.lease.ttl).Majority)
@@ -209,7 +209,7 @@ func (c *chosenToken) lose(cause error) {
 		c.abandon()
 		c.m.unlist(c.lock)
 	} else {
-		c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.entry)))
+		c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.record)))
 	}
 	c.m.sweeper.add(c)
 }
@@ -222,7 +222,7 @@ func (c *chosenToken) mayReleaseExpired() bool {
 // abandon gives up the keys without releasing them.
 func (c *chosenToken) abandon() {
 	for _, n := range c.m.quorum.Nodes {
-		n.Abandon(c.lock.entry)
+		n.Abandon(c.lock.record)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // The release of a chosen token cannot be repeated, because the first may have let the token's next
 // user in. If it is lost, a key without expiry would stay forever. Such a lock is therefore released
-// in two steps that can both be repeated. First its keys are retired: they pass to an heir, an entry
+// in two steps that can both be repeated. First its keys are retired: they pass to an heir, a record
 // with a fresh token and an expiry, and the resource stays locked. Then the heir is released, but only
 // on nodes where no copy of the first step can still execute. Elsewhere it expires.
 
@@ -29,7 +29,7 @@ var retireInDoubt = &node.Result{
 
 // A retirement is the first step of a release. It belongs to the lease's releasing activity.
 type retirement struct {
-	heir     *node.Entry
+	heir     *node.Record
 	reached  []bool    // by node: it may have the heir's key
 	deadline time.Time // after which the heir may expire, and the token may have a new user
 }
@@ -63,7 +63,7 @@ func (c *chosenToken) releaseInTwoSteps(ctx context.Context) *vote.Round {
 func (c *chosenToken) newRetirement() *retirement {
 	m, l := c.m, c.lock
 	nodes := len(m.quorum.Nodes)
-	heir := node.NewEntry(l.entry.Key, node.NewToken(&m.cfg.Owner), nodes, false)
+	heir := node.NewRecord(l.record.Key, node.NewToken(&m.cfg.Owner), nodes, false)
 	heir.NoteTTL(heirTTL)
 	return &retirement{heir: heir, reached: make([]bool, nodes), deadline: time.Now().Add(heirTTL / 2)}
 }
@@ -75,7 +75,7 @@ func (c *chosenToken) retire(ctx context.Context) *vote.Round {
 	defer m.leaveRelease(m.enterRelease(ctx))
 	r := c.retirement
 	c.locateKeys(ctx)
-	op := node.Retire(l.entry, r.heir)
+	op := node.Retire(l.record, r.heir)
 	var returned atomic.Bool
 	defer returned.Store(true)
 	op.TooLate = func() bool { return returned.Load() || !before(time.Now(), r.deadline) }
@@ -87,11 +87,11 @@ func (c *chosenToken) retire(ctx context.Context) *vote.Round {
 	settled.Op = op
 	for i, result := range sent.Votes() {
 		n := m.quorum.Nodes[i]
-		if n.MayHaveReleased(l.entry) {
+		if n.MayHaveReleased(l.record) {
 			r.reached[i] = true
 			n.LeaveToExpire(r.heir)
 		}
-		if result.Vote != node.Failed && n.MayHold(l.entry) {
+		if result.Vote != node.Failed && n.MayHold(l.record) {
 			result = retireInDoubt
 		}
 		settled.Receive(i, result)
@@ -111,12 +111,12 @@ func (c *chosenToken) releaseHeir(ctx context.Context) *vote.Round {
 }
 
 // reclaimHeir ends the first step, and returns the heir, which may now be released where that is safe.
-func (c *chosenToken) reclaimHeir() *node.Entry {
+func (c *chosenToken) reclaimHeir() *node.Record {
 	m, l := c.m, c.lock
 	r := c.retirement
 	c.retirement = nil
 	for i, n := range m.quorum.Nodes {
-		if r.reached[i] && !n.MayHold(l.entry) {
+		if r.reached[i] && !n.MayHold(l.record) {
 			n.Reclaim(r.heir)
 		}
 	}
@@ -161,7 +161,7 @@ func (c *chosenToken) retireAgain(r *retirement) (ended bool) {
 		return true
 	}
 	// Once this manager has taken the keys over, they may have passed to anybody.
-	if takenOver := !l.entry.Reserved(); !takenOver && !c.retire(m.ctx).Tally().MajorityReplied() {
+	if takenOver := !l.record.Reserved(); !takenOver && !c.retire(m.ctx).Tally().MajorityReplied() {
 		return false
 	}
 	c.releaseHeir(m.ctx)
@@ -178,7 +178,7 @@ func releasePermanent(ctx context.Context, tokens []*chosenToken) {
 			if ctx.Err() == nil {
 				return c.m.release(ctx, c.lock)
 			}
-			c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.entry)))
+			c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.record)))
 			return nil
 		})
 	}

@@ -105,11 +105,11 @@ func (s *sweeper) resume() {
 
 // mayRemainOn reports whether n may have the key, and can ever be told to release it.
 func (left *leftover) mayRemainOn(n *node.Node) bool {
-	return n.MayHold(left.lock.entry) && !n.ClientClosed()
+	return n.MayHold(left.lock.record) && !n.ClientClosed()
 }
 
 func (left *leftover) gone() bool {
-	return left.lock.entry.Expired(time.Now()) || !left.m.quorum.Any(left.mayRemainOn)
+	return left.lock.record.Expired(time.Now()) || !left.m.quorum.Any(left.mayRemainOn)
 }
 
 // check releases the keys that have no holder.
@@ -120,7 +120,7 @@ func (left *leftover) check(interval time.Duration) {
 		return
 	}
 	start := time.Now()
-	keys := m.read(m.ctx, l.entry.Key)
+	keys := m.read(m.ctx, l.record.Key)
 	var old []*node.Node
 	for i, key := range keys {
 		if key.Holds(l.Token()) && left.isOld(i, key, interval) {
@@ -130,10 +130,10 @@ func (left *leftover) check(interval time.Duration) {
 	// A key is released only where the check has found it. Waiting for any other node would give the
 	// token's next user time to adopt the keys.
 	found := func(t vote.Tally) bool { return t.Complete() || t.Decided() && t.Yes >= len(old) }
-	t := m.quorum.Run(m.ctx, m.quorum.NewCalls, node.Check(l.entry), m.cfg.timeouts(m.cfg.TTL), found).Tally()
+	t := m.quorum.Run(m.ctx, m.quorum.NewCalls, node.Check(l.record), m.cfg.timeouts(m.cfg.TTL), found).Tally()
 	if t.Rejected() {
 		for _, n := range old {
-			n.Post(left.timely(node.Release(l.entry)))
+			n.Post(left.timely(node.Release(l.record)))
 		}
 	}
 	left.onMajority = t.Won()

@@ -55,7 +55,7 @@ func (c *command) Request(buf []string) link.Request {
 	if c.kind == opPing && r.Redials() || onlyClient {
 		r.Patience = c.node.cfg.Settings.ConnectTimeout
 	}
-	r.Obsolete = c.kind.creates() && c.node.tracker.claim(c.Op.entry).givenUp()
+	r.Obsolete = c.kind.creates() && c.node.tracker.claim(c.Op.record).givenUp()
 	return r
 }
 
@@ -76,11 +76,11 @@ func (c *command) Done(r *link.Result) (plausible bool) {
 		c.node.postLocked(holdOffReaders(c.Op.key))
 	}
 	foundOwnToken := c.kind.creates() && (result.SameToken || result.Holds(c.Op.token))
-	if foundOwnToken && !c.Op.entry.Token.Given() { // only a repeated command can find a fresh token
+	if foundOwnToken && !c.Op.record.Token.Given() { // only a repeated command can find a fresh token
 		result = implausible
 	}
 	plausible = result != implausible
-	if c.Op.entry != nil {
+	if c.Op.record != nil {
 		result = c.recordLocked(result, r)
 	}
 	if result.Vote == Yes && r.ReplicaErr != nil {
@@ -119,29 +119,29 @@ func (c *command) resendWithSourceLocked() bool {
 	return c.node.transport.SendLocked(c, link.Background) == nil
 }
 
-// recordLocked applies a result to the entry's claim, and returns the result that counts.
+// recordLocked applies a result to the record's claim, and returns the result that counts.
 func (c *command) recordLocked(result *Result, r *link.Result) *Result {
-	n, e := c.node, c.Op.entry
+	n, rec := c.node, c.Op.record
 	if r.Err != nil {
 		n.missedOps = true
 	} else {
 		n.tracker.barrierFailed = !r.Settles(MaxTTL)
 	}
-	claim := n.tracker.claim(e)
+	claim := n.tracker.claim(rec)
 	before := *claim
 	claim.record(c.kind, c.seq, outcome{
 		vote:    result.Vote,
 		unknown: r.Unknown || result == implausible,
-		settles: result != implausible && (r.Settles(e.longest()) || n.tracker.draining && r.IsLatest()),
+		settles: result != implausible && (r.Settles(rec.longest()) || n.tracker.draining && r.IsLatest()),
 	})
-	n.tracker.changed(e, before)
+	n.tracker.changed(rec, before)
 	switch {
 	case c.kind == opRelease:
 	case result.Vote == Yes:
 		claim.confirmedIn = max(claim.confirmedIn, c.Op.Round)
 		claim.confirmed = true
 	case result.Vote == No && claim.confirmed:
-		e.noteLoss(claim.confirmedIn)
+		rec.noteLoss(claim.confirmedIn)
 		claim.confirmed = false
 	}
 
@@ -152,7 +152,7 @@ func (c *command) recordLocked(result *Result, r *link.Result) *Result {
 	case nowHeld && !c.kind.creates():
 		return discovered
 	case nowHeld && claim.ended && !c.kind.adopts():
-		n.postLocked(Release(e)) // this late grant created the key, so it is ours to release
+		n.postLocked(Release(rec)) // this late grant created the key, so it is ours to release
 	}
 	return result
 }

@@ -15,66 +15,66 @@ const (
 	drainRetry    = 50 * time.Millisecond
 )
 
-// Holds reports whether the node is known to have the key of e.
-func (n *Node) Holds(e *Entry) bool { return n.state(e) == held }
+// Holds reports whether the node is known to have the key of rec.
+func (n *Node) Holds(rec *Record) bool { return n.state(rec) == held }
 
-// MayHold reports whether the node has the key of e, or may have it now or later.
-func (n *Node) MayHold(e *Entry) bool { return n.state(e) != absent }
+// MayHold reports whether the node has the key of rec, or may have it now or later.
+func (n *Node) MayHold(rec *Record) bool { return n.state(rec) != absent }
 
-func (n *Node) state(e *Entry) claimState {
+func (n *Node) state(rec *Record) claimState {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.tracker.claim(e).state
+	return n.tracker.claim(rec).state
 }
 
-// Protect stops the releases of earlier locks with the same key and token, until e ends.
-func (n *Node) Protect(e *Entry) {
+// Protect stops the releases of earlier locks with the same key and token, until rec ends.
+func (n *Node) Protect(rec *Record) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.tracker.register(e)
+	n.tracker.register(rec)
 }
 
 // Inherit is like Protect for a lock that has won, and also ends the earlier locks' reservations.
-func (n *Node) Inherit(e *Entry) {
+func (n *Node) Inherit(rec *Record) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.tracker.register(e)
-	for _, earlier := range n.tracker.leftovers[e.identity()] {
+	n.tracker.register(rec)
+	for _, earlier := range n.tracker.leftovers[rec.identity()] {
 		earlier.Unreserve()
 	}
 }
 
 // Adopt takes responsibility for the key of a resumed lock. found is whether the node has it.
-func (n *Node) Adopt(e *Entry, found Vote) {
+func (n *Node) Adopt(rec *Record, found Vote) {
 	switch found {
 	case Yes:
-		n.update(e, func(c *claim) {
+		n.update(rec, func(c *claim) {
 			c.state = held
 			c.confirmed = true
 		})
 	case Failed, Pending:
-		n.update(e, func(c *claim) { c.state = unknown })
+		n.update(rec, func(c *claim) { c.state = unknown })
 	}
 }
 
-// Forget gives up responsibility for the key of e. It is neither released nor reported.
-func (n *Node) Forget(e *Entry) { n.update(e, (*claim).drop) }
+// Forget gives up responsibility for the key of rec. It is neither released nor reported.
+func (n *Node) Forget(rec *Record) { n.update(rec, (*claim).drop) }
 
-// Abandon ends e without releasing the key of its reusable token. [Node.Drain] reports the key.
-func (n *Node) Abandon(e *Entry) { n.update(e, func(c *claim) { c.ended = true }) }
+// Abandon ends rec without releasing the key of its reusable token. [Node.Drain] reports the key.
+func (n *Node) Abandon(rec *Record) { n.update(rec, func(c *claim) { c.ended = true }) }
 
-// MayHaveReleased reports whether a release of e has executed, or may have or may still.
-func (n *Node) MayHaveReleased(e *Entry) bool {
+// MayHaveReleased reports whether a release of rec has executed, or may have or may still.
+func (n *Node) MayHaveReleased(rec *Record) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c := n.tracker.claim(e)
+	c := n.tracker.claim(rec)
 	return c.deleted || c.state == releasing
 }
 
-// LeaveToExpire records that the node may have the key of the ended entry e, and must not release it.
+// LeaveToExpire records that the node may have the key of the ended record rec, and must not release it.
 // [Node.Drain] reports the key.
-func (n *Node) LeaveToExpire(e *Entry) {
-	n.update(e, func(c *claim) {
+func (n *Node) LeaveToExpire(rec *Record) {
+	n.update(rec, func(c *claim) {
 		c.state = unknown
 		c.ended = true
 		c.reusable = true
@@ -82,12 +82,12 @@ func (n *Node) LeaveToExpire(e *Entry) {
 }
 
 // Reclaim undoes LeaveToExpire, so that the key is released.
-func (n *Node) Reclaim(e *Entry) { n.update(e, func(c *claim) { c.reusable = false }) }
+func (n *Node) Reclaim(rec *Record) { n.update(rec, func(c *claim) { c.reusable = false }) }
 
-func (n *Node) update(e *Entry, f func(*claim)) {
+func (n *Node) update(rec *Record, f func(*claim)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.tracker.update(e, f)
+	n.tracker.update(rec, f)
 }
 
 // Busy reports whether an acquire or a release is in flight or pending, and can still be sent.
@@ -110,11 +110,11 @@ func (n *Node) cleanUp() (busy bool) {
 
 func (n *Node) dropExpiredLocked(now time.Time) {
 	connected := n.transport.StatusLocked().Connected
-	for _, e := range n.tracker.collect((*claim).leftover) {
-		c := n.tracker.claim(e)
+	for _, rec := range n.tracker.collect((*claim).leftover) {
+		c := n.tracker.claim(rec)
 		keepRetrying := connected && c.pending() && c.inDoubt // a delayed acquire starts its TTL late
-		if e.Expired(now) && !keepRetrying {
-			n.tracker.update(e, (*claim).drop)
+		if rec.Expired(now) && !keepRetrying {
+			n.tracker.update(rec, (*claim).drop)
 		}
 	}
 }
@@ -129,9 +129,9 @@ func (n *Node) retryReleasesLocked(now time.Time) {
 		t.retryDelay = 0
 		return
 	}
-	for _, e := range pending {
-		n.postLocked(Release(e))
-		if t.claim(e).pending() {
+	for _, rec := range pending {
+		n.postLocked(Release(rec))
+		if t.claim(rec).pending() {
 			return // the transport is down or full
 		}
 	}
@@ -173,20 +173,20 @@ func (n *Node) Drain(ctx context.Context) (clean bool) {
 	}
 }
 
-func (n *Node) abandoned() []*Entry {
+func (n *Node) abandoned() []*Record {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.dropExpiredLocked(time.Now())
 	return n.tracker.collect((*claim).abandoned)
 }
 
-// anyExists checks the keys of entries, and reports whether the server confirms one before ctx is done.
-func (n *Node) anyExists(ctx context.Context, entries []*Entry) bool {
-	results := make(resultChan, len(entries))
-	for _, e := range entries {
-		n.Send(&Call{Op: new(Check(e)), Receiver: results})
+// anyExists checks the keys of records, and reports whether the server confirms one before ctx is done.
+func (n *Node) anyExists(ctx context.Context, records []*Record) bool {
+	results := make(resultChan, len(records))
+	for _, rec := range records {
+		n.Send(&Call{Op: new(Check(rec)), Receiver: results})
 	}
-	for range entries {
+	for range records {
 		select {
 		case r := <-results:
 			if r.Vote == Yes {

@@ -20,8 +20,8 @@ type quarantine struct {
 
 type quarantineError struct{ until string }
 
-func (e *quarantineError) Error() string {
-	return "quarantined until " + e.until + ": the server restarted and may have lost locks, or is new to the guard"
+func (rec *quarantineError) Error() string {
+	return "quarantined until " + rec.until + ": the server restarted and may have lost locks, or is new to the guard"
 }
 
 // check returns an error while the server is quarantined.

@@ -23,14 +23,14 @@ type Op struct {
 	Batchable bool        // may share a script with other releases
 	TooLate   func() bool // if set, a release that is still queued is dropped once it returns true
 
-	kind  opKind
-	entry *Entry // the entry whose claims the operation affects, or nil
-	key   string
-	hash  uint64 // of key
-	token string
-	ttl   string // milliseconds
-	value string // to store (opRepair, opRelease) or to replace (opSetFence)
-	fence uint64 // to propose (opAcquire) or to store (opSetFence)
+	kind   opKind
+	record *Record // the record whose claims the operation affects, or nil
+	key    string
+	hash   uint64 // of key
+	token  string
+	ttl    string // milliseconds
+	value  string // to store (opRepair, opRelease) or to replace (opSetFence)
+	fence  uint64 // to propose (opAcquire) or to store (opSetFence)
 
 	shared   bool // it concerns a reader
 	arriving bool // see Arrive
@@ -88,10 +88,10 @@ func keyOp(kind opKind, key, token string) Op {
 	return Op{kind: kind, key: key, hash: maphash.String(hashSeed, key), token: token}
 }
 
-func entryOp(kind opKind, e *Entry, ttl string) Op {
-	op := keyOp(kind, e.Key, e.Token.Text())
-	op.entry = e
-	op.shared = e.Shared
+func recordOp(kind opKind, rec *Record, ttl string) Op {
+	op := keyOp(kind, rec.Key, rec.Token.Text())
+	op.record = rec
+	op.shared = rec.Shared
 	op.ttl = ttl
 	return op
 }
@@ -100,39 +100,41 @@ func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseco
 
 // Acquire sets the key if it does not exist, with the specification's SET NX PX. A No describes
 // the existing key, possibly without its TTL. It must not be used with a restart guard.
-func Acquire(e *Entry, ttl time.Duration) Op { return entryOp(opSet, e, milliseconds(ttl)) }
+func Acquire(rec *Record, ttl time.Duration) Op { return recordOp(opSet, rec, milliseconds(ttl)) }
 
 // AcquireOrRead is like Acquire, but checks the restart guard, and a No includes the TTL.
-func AcquireOrRead(e *Entry, ttl time.Duration) Op { return entryOp(opAcquire, e, milliseconds(ttl)) }
+func AcquireOrRead(rec *Record, ttl time.Duration) Op {
+	return recordOp(opAcquire, rec, milliseconds(ttl))
+}
 
 // AcquireFenced is like AcquireOrRead, and a Yes carries a fencing token that exceeds all that the
 // node has issued for the key. The current time is proposed, so that the nodes usually agree.
-func AcquireFenced(e *Entry, ttl time.Duration) Op {
-	op := AcquireOrRead(e, ttl)
+func AcquireFenced(rec *Record, ttl time.Duration) Op {
+	op := AcquireOrRead(rec, ttl)
 	op.fence = uint64(time.Now().UnixMicro())
 	return op
 }
 
-// SetFence replaces the fencing token that a node issued with e.Fence, and raises its counter to match.
-func SetFence(e *Entry, issued uint64) Op {
-	op := keyOp(opSetFence, e.Key, e.Token.Text())
+// SetFence replaces the fencing token that a node issued with rec.Fence, and raises its counter to match.
+func SetFence(rec *Record, issued uint64) Op {
+	op := keyOp(opSetFence, rec.Key, rec.Token.Text())
 	op.value = formatValue(op.token, issued)
-	op.fence = e.Fence
+	op.fence = rec.Fence
 	return op
 }
 
 // Repair sets the key of a valid lock, unless the key belongs to someone else.
-func Repair(e *Entry, ttl time.Duration) Op {
-	op := entryOp(opRepair, e, milliseconds(min(ttl, e.longest())))
-	op.value = formatValue(op.token, e.Fence)
+func Repair(rec *Record, ttl time.Duration) Op {
+	op := recordOp(opRepair, rec, milliseconds(min(ttl, rec.longest())))
+	op.value = formatValue(op.token, rec.Fence)
 	return op
 }
 
 // Extend makes the key last at least ttl, if it holds the token.
-func Extend(e *Entry, ttl time.Duration) Op { return entryOp(opExtend, e, milliseconds(ttl)) }
+func Extend(rec *Record, ttl time.Duration) Op { return recordOp(opExtend, rec, milliseconds(ttl)) }
 
 // Check votes Yes if the key holds the token.
-func Check(e *Entry) Op { return entryOp(opCheck, e, "0") }
+func Check(rec *Record) Op { return recordOp(opCheck, rec, "0") }
 
 // IsReader votes Yes if a reader of any process holds the key with the token.
 func IsReader(key, token string) Op {
@@ -143,16 +145,16 @@ func IsReader(key, token string) Op {
 }
 
 // Persist removes the key's expiry on a node that has granted the lock.
-func Persist(e *Entry) Op { return entryOp(opPersist, e, "-1") }
+func Persist(rec *Record) Op { return recordOp(opPersist, rec, "-1") }
 
 // Release deletes the key if it holds the token. No means that the node is already free of it.
 // After a failure the node retries by itself, unless the token is reusable.
-func Release(e *Entry) Op { return entryOp(opRelease, e, "") }
+func Release(rec *Record) Op { return recordOp(opRelease, rec, "") }
 
-// Retire is the release of e that passes the key on to heir, with an expiry, instead of deleting it.
+// Retire is the release of rec that passes the key on to heir, with an expiry, instead of deleting it.
 // Nobody else can acquire the key in between, so it is safe to repeat even with a reusable token.
-func Retire(e, heir *Entry) Op {
-	op := entryOp(opRelease, e, milliseconds(heir.longest()))
+func Retire(rec, heir *Record) Op {
+	op := recordOp(opRelease, rec, milliseconds(heir.longest()))
 	op.value = heir.Token.Text()
 	return op
 }

@@ -36,7 +36,7 @@ func NewToken(owner *string) Token {
 func GivenToken(text string) Token { return Token{label: &text} }
 
 // Given reports whether t came from [GivenToken], so that an earlier lock may have used it too.
-// That is not the same as reusable (see [NewEntry]): a generated token that is resumed is given, but no later
+// That is not the same as reusable (see [NewRecord]): a generated token that is resumed is given, but no later
 // lock will use it.
 func (t Token) Given() bool { return t.random == nil }
 

@@ -10,11 +10,11 @@ import (
 // manager's methods, this would take thousands of locks.
 func TestTracker_Limit(t *testing.T) {
 	tracker := newReleaseTracker(0)
-	entry := func() *Entry { return NewEntry("a", NewToken(new("")), 1, false) }
-	acquire := func() *Result { return tracker.begin(&Call{Op: new(Acquire(entry(), 1)), kind: opSet}) }
-	var last *Entry
+	record := func() *Record { return NewRecord("a", NewToken(new("")), 1, false) }
+	acquire := func() *Result { return tracker.begin(&Call{Op: new(Acquire(record(), 1)), kind: opSet}) }
+	var last *Record
 	for range maxUnsettled {
-		last = entry()
+		last = record()
 		tracker.update(last, func(c *claim) {
 			c.state = unknown
 			c.ended = true

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// An Entry is what one lock, or one attempt to acquire it, stores on the nodes. Its exported
+// A Record is what one lock, or one attempt to acquire it, stores on the nodes. Its exported
 // fields must not change once the lock is held.
-type Entry struct {
+type Record struct {
 	Key      string
 	Token    Token
 	Fence    uint64 // the fencing token, or 0
@@ -22,27 +22,27 @@ type Entry struct {
 	claims []claim // by node index; each is guarded by its node's mutex
 }
 
-// NewEntry returns an entry for a quorum of the given size. reusable means that another process
+// NewRecord returns a record for a quorum of the given size. reusable means that another process
 // may acquire the key with the same token next.
-func NewEntry(key string, token Token, nodes int, reusable bool) *Entry {
-	e := &Entry{Key: key, Token: token, claims: make([]claim, nodes)}
-	for i := range e.claims {
-		e.claims[i].reusable = reusable
+func NewRecord(key string, token Token, nodes int, reusable bool) *Record {
+	rec := &Record{Key: key, Token: token, claims: make([]claim, nodes)}
+	for i := range rec.claims {
+		rec.claims[i].reusable = reusable
 	}
-	return e
+	return rec
 }
 
 // Reserve records that the release has missed a quorum, so that the token still belongs to this
 // process until the given time, or indefinitely if that is zero. Meanwhile an acquire with the same
 // token takes over the remaining keys, which ends the reservation.
-func (e *Entry) Reserve(until time.Time) { e.reservation.Store(&until) }
+func (rec *Record) Reserve(until time.Time) { rec.reservation.Store(&until) }
 
 // Unreserve ends the reservation.
-func (e *Entry) Unreserve() { e.reservation.Store(nil) }
+func (rec *Record) Unreserve() { rec.reservation.Store(nil) }
 
 // Reserved reports whether a reservation is in effect.
-func (e *Entry) Reserved() bool {
-	until := e.reservation.Load()
+func (rec *Record) Reserved() bool {
+	until := rec.reservation.Load()
 	if until == nil {
 		return false
 	}
@@ -51,36 +51,36 @@ func (e *Entry) Reserved() bool {
 
 // LostKeySince reports whether a node is known to have lost a key that it had confirmed in the
 // given round or later. The acquire is round 0.
-func (e *Entry) LostKeySince(round uint32) bool { return e.lostAfter.Load() > round }
+func (rec *Record) LostKeySince(round uint32) bool { return rec.lostAfter.Load() > round }
 
-func (e *Entry) noteLoss(confirmedIn uint32) {
-	for latest := e.lostAfter.Load(); latest <= confirmedIn; latest = e.lostAfter.Load() {
-		e.lostAfter.CompareAndSwap(latest, confirmedIn+1)
+func (rec *Record) noteLoss(confirmedIn uint32) {
+	for latest := rec.lostAfter.Load(); latest <= confirmedIn; latest = rec.lostAfter.Load() {
+		rec.lostAfter.CompareAndSwap(latest, confirmedIn+1)
 	}
 }
 
 // NoteTTL records that a node may keep the key for ttl. Calls must not be concurrent.
-func (e *Entry) NoteTTL(ttl time.Duration) { e.longestTTL.Store(int64(max(e.longest(), ttl))) }
+func (rec *Record) NoteTTL(ttl time.Duration) { rec.longestTTL.Store(int64(max(rec.longest(), ttl))) }
 
-func (e *Entry) longest() time.Duration { return time.Duration(e.longestTTL.Load()) }
+func (rec *Record) longest() time.Duration { return time.Duration(rec.longestTTL.Load()) }
 
 // expiryGrace allows for a slow clock and for commands that were delayed on their way.
 const expiryGrace = time.Second
 
 // End records that nothing will prolong the key any more. Nodes stop tracking it when it has expired.
-func (e *Entry) End() {
-	if !e.NoExpiry {
-		e.expiresAt.Store(time.Now().Add(e.longest() + expiryGrace).Unix())
+func (rec *Record) End() {
+	if !rec.NoExpiry {
+		rec.expiresAt.Store(time.Now().Add(rec.longest() + expiryGrace).Unix())
 	}
 }
 
 // Expired reports whether the key of an ended lock has expired on all nodes.
-func (e *Entry) Expired(now time.Time) bool {
-	at := e.expiresAt.Load()
+func (rec *Record) Expired(now time.Time) bool {
+	at := rec.expiresAt.Load()
 	return at > 0 && now.Unix() > at
 }
 
 // identity is all that a server knows about a lock. Successive locks may have the same one.
 type identity struct{ key, token string }
 
-func (e *Entry) identity() identity { return identity{e.Key, e.Token.Text()} }
+func (rec *Record) identity() identity { return identity{rec.Key, rec.Token.Text()} }
