@@ -44,8 +44,8 @@ type Manager struct {
 	sweeper   *sweeper
 	finalizer *finalizer
 
-	tokensInUse  sync.Map // see acquisition.reserveToken
-	permitClaims permits.Claims
+	tokensInUse    sync.Map // see acquisition.reserveToken
+	permitAttempts permits.Attempts
 
 	// These limit the keys in the surveys of permits. Those of waiters must not delay those of new callers.
 	newSurveys, waiterSurveys *semaphore.Weighted

@@ -45,7 +45,7 @@ func (anyPermit) HeldHere() bool { return false }
 func (p anyPermit) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
 	a := p.a
 	pool := &permitPool{ctx: ctx, a: a, attempt: attempt}
-	search := permits.Search{Pool: pool, Claims: &a.m.permitClaims, Key: a.opts.key, Size: a.opts.permits}
+	search := permits.Search{Pool: pool, Attempts: &a.m.permitAttempts, Key: a.opts.key, Size: a.opts.permits}
 	invited, isInvited := p.parse(attempt.Invitation)
 	released, isReleased := p.parse(strings.TrimPrefix(attempt.ReleasedKey, a.opts.key+":"))
 	var ended bool

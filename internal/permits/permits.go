@@ -34,12 +34,13 @@ type Pool interface {
 	HeldHere(permit int) bool
 }
 
-// Claims keeps the concurrent callers of one process from trying the same permit. It is safe for concurrent use.
-type Claims struct {
-	trying sync.Map // of claim
+// Attempts lists the permits that the callers of one process are trying, so that they try different ones.
+// It is safe for concurrent use.
+type Attempts struct {
+	trying sync.Map // of permitID
 }
 
-type claim struct {
+type permitID struct {
 	key    string
 	permit int
 }
@@ -47,10 +48,10 @@ type claim struct {
 // A Search is one attempt for any permit. It tries one at a time, so that it never holds a permit
 // that another caller could use.
 type Search struct {
-	Pool   Pool
-	Claims *Claims
-	Key    string
-	Size   int
+	Pool     Pool
+	Attempts *Attempts
+	Key      string
+	Size     int
 
 	tried []int
 }
@@ -86,11 +87,11 @@ func (s *Search) All() (ended bool) {
 func (s *Search) Try(permit int) (ended bool) { return s.try(permit, nil) }
 
 func (s *Search) try(permit int, spare []int) (ended bool) {
-	c := claim{s.Key, permit}
-	if _, claimed := s.Claims.trying.LoadOrStore(c, nil); claimed {
+	id := permitID{s.Key, permit}
+	if _, inProgress := s.Attempts.trying.LoadOrStore(id, nil); inProgress {
 		return false
 	}
-	defer s.Claims.trying.Delete(c)
+	defer s.Attempts.trying.Delete(id)
 	s.tried = append(s.tried, permit)
 	return !s.Pool.Try(permit, spare)
 }

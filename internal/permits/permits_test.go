@@ -33,7 +33,7 @@ func (p *pool) Survey(permits []int) (free, unknown []int) {
 
 func (p *pool) HeldHere(permit int) bool { return slices.Contains(p.own, permit) }
 
-func search(p *pool, size int) *Search { return &Search{Pool: p, Claims: new(Claims), Size: size} }
+func search(p *pool, size int) *Search { return &Search{Pool: p, Attempts: new(Attempts), Size: size} }
 
 func upTo(n int) (all []int) {
 	for i := range n {
@@ -86,7 +86,7 @@ func TestAll_Spare(t *testing.T) {
 func TestTry_Claimed(t *testing.T) {
 	first, second := &pool{free: upTo(1)}, &pool{free: upTo(1)}
 	s, other := search(first, 1), search(second, 1)
-	other.Claims = s.Claims
+	other.Attempts = s.Attempts
 	first.onTry = func() { require.Equal(t, "All during another attempt", other.All(), false) }
 	require.Equal(t, "Try", s.Try(0), true)
 	require.Equal(t, "All afterwards", other.All(), true)
