@@ -29,12 +29,12 @@ type Elector struct {
 	// gocron itself discards these errors. Calls are not concurrent.
 	OnError func(error)
 
-	m        *redlock.Manager
-	name     string // of the leadership, as it appears in the locks' names
-	instance string // identifies its marks
-	lease    *lease
-	mark     *mark              // of all jobs; earlier versions know no other
-	looks    singleflight.Group // jobs that are due together share one look at the leader
+	m         *redlock.Manager
+	name      string // of the leadership, as it appears in the locks' names
+	instance  string // identifies its marks
+	ownership *ownership
+	mark      *mark              // of all jobs; earlier versions know no other
+	looks     singleflight.Group // jobs that are due together share one look at the leader
 
 	mu   sync.Mutex            // guards jobs and the histories in it; never held during I/O
 	jobs map[string]*namesakes // by name, which is empty for anonymous jobs
@@ -66,7 +66,7 @@ func NewElector(m *redlock.Manager, name string, opts ...redlock.LockOption) (*E
 	name = "leader:" + name
 	return &Elector{
 		m: m, name: name, instance: rand.Text(),
-		lease: newLease(m, name, opts), mark: newMark(m, name), jobs: map[string]*namesakes{},
+		ownership: newOwnership(m, name, opts), mark: newMark(m, name), jobs: map[string]*namesakes{},
 	}, nil
 }
 
@@ -89,7 +89,7 @@ func (e *Elector) Option() gocron.SchedulerOption {
 // Context returns a copy of parent that is also canceled when this instance does not lead, or ceases
 // to. Call it at the start of a run, and call cancel at the end.
 func (e *Elector) Context(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
-	return e.lease.context(parent)
+	return e.ownership.context(parent)
 }
 
 // Shutdown shuts s down and then releases the leadership. Call it instead of s.Shutdown. Triggers on
@@ -102,9 +102,9 @@ func (e *Elector) Shutdown(ctx context.Context, s gocron.Scheduler) error {
 		var notice *redlock.Lock
 		var announce sync.WaitGroup
 		dismiss := func() {}
-		if e.lease.held() {
+		if e.ownership.held() {
 			dismiss = e.dismissal(ctx, s)
-			ttl := redlock.WithTTL(e.lease.owner.Load().TTL())
+			ttl := redlock.WithTTL(e.ownership.owner.Load().TTL())
 			// Without the notice, the other instances still wait for one TTL.
 			announce.Go(func() { notice, _ = e.m.TryLock(ctx, e.noticeResource(), ttl, redlock.WithAutoRenew()) })
 		}
@@ -115,7 +115,7 @@ func (e *Elector) Shutdown(ctx context.Context, s gocron.Scheduler) error {
 			return
 		}
 		dismiss()
-		e.shutdownErr = e.lease.release(ctx)
+		e.shutdownErr = e.ownership.release(ctx)
 		if notice != nil {
 			_ = notice.Unlock(ctx) // on failure, it expires
 		}
@@ -125,9 +125,9 @@ func (e *Elector) Shutdown(ctx context.Context, s gocron.Scheduler) error {
 
 // repeatWhileLeading calls f now and then twice per TTL, until the leadership ends.
 func (e *Elector) repeatWhileLeading(f func()) {
-	if e.lease.held() {
+	if e.ownership.held() {
 		f()
-		time.AfterFunc(e.lease.owner.Load().TTL()/2, func() { e.repeatWhileLeading(f) })
+		time.AfterFunc(e.ownership.owner.Load().TTL()/2, func() { e.repeatWhileLeading(f) })
 	}
 }
 
@@ -144,7 +144,7 @@ func (e *Elector) dismissal(ctx context.Context, s gocron.Scheduler) func() {
 		n := e.jobs[running[0].Name()]
 		for _, h := range n.histories {
 			if t := h.latest(); t != nil && len(n.histories) == 1 {
-				return func() { gate{lease: e.lease, mark: n.mark}.dismiss(ctx, t) }
+				return func() { gate{ownership: e.ownership, mark: n.mark}.dismiss(ctx, t) }
 			}
 		}
 	}
@@ -193,7 +193,7 @@ func (e *Elector) job(ctx context.Context, name string) (g gate, shared bool) {
 		n.histories[ctx] = &history{}
 		context.AfterFunc(ctx, func() { e.forget(ctx, name, n) })
 	}
-	return gate{lease: e.lease, mark: n.mark, history: n.histories[ctx], elector: e}, len(n.histories) > 1 || name == ""
+	return gate{ownership: e.ownership, mark: n.mark, history: n.histories[ctx], elector: e}, len(n.histories) > 1 || name == ""
 }
 
 func (e *Elector) forget(ctx context.Context, name string, n *namesakes) {

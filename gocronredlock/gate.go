@@ -18,13 +18,13 @@ const (
 	pollInterval = 500 * time.Millisecond
 )
 
-// A gate decides whether a trigger runs on this instance. It does if the instance holds the lease, and
+// A gate decides whether a trigger runs on this instance. It does if the instance holds the ownership, and
 // no other instance has started that run.
 type gate struct {
-	lease   *lease
-	mark    *mark
-	history *history
-	elector *Elector // nil for a Locker
+	ownership *ownership
+	mark      *mark
+	history   *history
+	elector   *Elector // nil for a Locker
 }
 
 // admit returns nil if t may run now.
@@ -36,7 +36,7 @@ func (g gate) admit(ctx context.Context, t *trigger) error {
 		}
 		return err
 	}
-	owner := g.lease.owner.Load()
+	owner := g.ownership.owner.Load()
 	for {
 		err := g.setMarks(ctx, owner, t)
 		if err == nil || !t.mayRetry(err) {
@@ -70,7 +70,7 @@ func (g gate) setMarks(ctx context.Context, owner *redlock.Lock, t *trigger) err
 // dismiss makes the triggers that are waiting elsewhere give up, as those that arrive during a run do on
 // the owner. It is for the run of t, if that has outlasted its job. Later triggers are not affected.
 func (g gate) dismiss(ctx context.Context, t *trigger) {
-	owner := g.lease.owner.Load()
+	owner := g.ownership.owner.Load()
 	covered := owner.TTL()
 	if t.window != unknownWindow {
 		covered = min(covered, t.window)
@@ -81,7 +81,7 @@ func (g gate) dismiss(ctx context.Context, t *trigger) {
 	}
 }
 
-// await returns nil once this instance holds the lease. The owner may leave before its own trigger,
+// await returns nil once this instance holds the ownership. The owner may leave before its own trigger,
 // so await gives up only when the run has started elsewhere, or is too far away to be the run of t.
 func (g gate) await(ctx context.Context, t *trigger) error {
 	queueCtx, leaveQueue := context.WithCancel(ctx)
@@ -90,22 +90,22 @@ func (g gate) await(ctx context.Context, t *trigger) error {
 	defer leaveQueue()
 	startQueue := sync.OnceFunc(func() {
 		queue.Go(func() {
-			g.lease.queue(queueCtx)
+			g.ownership.queue(queueCtx)
 			leaveQueue()
 		})
 	})
 
-	for delay := firstPoll; !g.lease.held(); delay = pollInterval {
+	for delay := firstPoll; !g.ownership.held(); delay = pollInterval {
 		polledAt := time.Now()
 		stopping, err := g.poll(ctx, t)
 		switch {
-		case ctx.Err() != nil && !g.lease.held():
+		case ctx.Err() != nil && !g.ownership.held():
 			return ctx.Err()
 		case t.stale():
 			return cmp.Or(err, g.errOwned())
 		case err != nil && !t.mayRetry(err):
 			return err
-		case err == nil && g.lease.held():
+		case err == nil && g.ownership.held():
 			return nil
 		case err == nil:
 			t.polledAt = polledAt
@@ -126,7 +126,7 @@ func (g gate) await(ctx context.Context, t *trigger) error {
 		select {
 		case <-time.After(min(delay, t.pollDelay())):
 		case <-queueCtx.Done():
-			if !g.lease.held() {
+			if !g.ownership.held() {
 				return cmp.Or(ctx.Err(), g.errOwned())
 			}
 		}
@@ -137,19 +137,19 @@ func (g gate) await(ctx context.Context, t *trigger) error {
 	return nil
 }
 
-// poll is like look, but also acquires the lease if it is free and t is not in its queue.
+// poll is like look, but also acquires the ownership if it is free and t is not in its queue.
 func (g gate) poll(ctx context.Context, t *trigger) (stopping bool, err error) {
 	stopping, err = g.look(ctx, t)
 	if err != nil {
 		return false, err
 	}
-	owner, err := g.lease.m.Inspect(ctx, g.lease.resource)
+	owner, err := g.ownership.m.Inspect(ctx, g.ownership.resource)
 	if err != nil {
 		return false, err
 	}
 	t.ttl = max(t.ttl, owner.Remaining, 4*firstPoll)
 	if !owner.Locked && !t.queued {
-		if err := g.lease.tryAcquire(ctx); !errors.Is(err, redlock.ErrTaken) {
+		if err := g.ownership.tryAcquire(ctx); !errors.Is(err, redlock.ErrTaken) {
 			return false, err
 		}
 	}
@@ -180,7 +180,7 @@ func (g gate) watchPhase(ctx context.Context, t *trigger) {
 		if ctx.Err() != nil || g.history.latest() != t {
 			return
 		}
-		state, err := g.lease.m.Inspect(ctx, g.mark.resource)
+		state, err := g.ownership.m.Inspect(ctx, g.mark.resource)
 		if err != nil {
 			return // the next trigger waits
 		}
@@ -199,5 +199,5 @@ func (g gate) watchPhase(ctx context.Context, t *trigger) {
 }
 
 func (g gate) errOwned() error {
-	return fmt.Errorf("gocronredlock: another instance holds %s: %w", g.lease.resource, redlock.ErrTaken)
+	return fmt.Errorf("gocronredlock: another instance holds %s: %w", g.ownership.resource, redlock.ErrTaken)
 }

@@ -78,9 +78,9 @@ func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 func (l *Locker) Context(parent context.Context, name string) (ctx context.Context, cancel context.CancelFunc) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var owned *lease
+	var owned *ownership
 	if j := l.jobs[name]; j != nil {
-		owned = j.gate.lease
+		owned = j.gate.ownership
 	}
 	return owned.context(parent)
 }
@@ -90,7 +90,7 @@ func (l *Locker) ownsJob() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, j := range l.jobs {
-		if j.gate.lease.held() {
+		if j.gate.ownership.held() {
 			return true
 		}
 	}
@@ -105,9 +105,9 @@ func (l *Locker) begin(name string) (*job, bool) {
 	if j != nil && j.running {
 		return nil, false
 	}
-	if j == nil || !j.stopWatch() { // a watch that has fired releases the old lease
+	if j == nil || !j.stopWatch() { // a watch that has fired releases the old ownership
 		j = &job{gate: gate{
-			lease: newLease(l.m, "job:"+name, l.opts), mark: newMark(l.m, "job:"+name), history: &history{},
+			ownership: newOwnership(l.m, "job:"+name, l.opts), mark: newMark(l.m, "job:"+name), history: &history{},
 		}}
 		l.jobs[name] = j
 	}
@@ -115,14 +115,14 @@ func (l *Locker) begin(name string) (*job, bool) {
 	return j, true
 }
 
-// end records that the job is idle, and arranges to release its lease when ctx is done.
+// end records that the job is idle, and arranges to release its ownership when ctx is done.
 func (l *Locker) end(ctx context.Context, name string, j *job) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	j.running = false
 	j.stopWatch = context.AfterFunc(ctx, func() {
 		l.forget(name, j)
-		_ = j.gate.lease.release(context.WithoutCancel(ctx)) // on failure, the lock expires
+		_ = j.gate.ownership.release(context.WithoutCancel(ctx)) // on failure, the lock expires
 	})
 }
 

@@ -32,9 +32,9 @@ func parseStamp(token string) (s stamp, ok bool) {
 }
 
 // A mark is a lock that records the latest run. It is left to expire, so it survives a shutdown and
-// keeps a successor whose clock is behind from repeating that run. Only the owner of the lease sets it.
+// keeps a successor whose clock is behind from repeating that run. Only the owner sets it.
 //
-// It always lasts for the lease's TTL, because earlier versions rely on that, and because
+// It always lasts for the TTL of the owner's lock, because earlier versions rely on that, and because
 // Config.Margin can rule out a shorter one. The stamp limits its effect.
 type mark struct {
 	m        *redlock.Manager
@@ -83,7 +83,7 @@ func (k *mark) set(ctx context.Context, owner *redlock.Lock, t *trigger, covers 
 	if exists {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		// After the lease has ended, the mark may be the successor's.
+		// After the ownership has ended, the mark may be the successor's.
 		if err := k.m.ForceUnlock(owner.Context(ctx), k.resource); err != nil {
 			return err
 		}
