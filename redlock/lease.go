@@ -164,25 +164,25 @@ func (ls *lease) renewalInFlight() *vote.Round {
 }
 
 const (
-	minSpreadDelay      = 20 * time.Millisecond // lets the losers of a contended acquire release their keys
+	minRepairDelay      = 20 * time.Millisecond // lets the losers of a contended acquire release their keys
 	maxIncompleteRounds = 12                    // takes the delay beyond any renewal interval
 )
 
-// spreadDelay returns how soon to renew a lock that some node lacks. It doubles with each
+// repairDelay returns how soon to renew a lock that some node lacks. It doubles with each
 // renewal that leaves the lock incomplete.
-func (ls *lease) spreadDelay() time.Duration {
+func (ls *lease) repairDelay() time.Duration {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return minSpreadDelay << ls.incompleteRounds
+	return minRepairDelay << ls.incompleteRounds
 }
 
-func (ls *lease) doubleSpreadDelay() {
+func (ls *lease) doubleRepairDelay() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.incompleteRounds = min(ls.incompleteRounds+1, maxIncompleteRounds)
 }
 
-func (ls *lease) resetSpreadDelay() {
+func (ls *lease) resetRepairDelay() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.incompleteRounds = 0

@@ -50,7 +50,7 @@ func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
 		a.rollBack(ctx, l)
 		return nil, err
 	}
-	a.m.followAcquire(l, a.last)
+	a.m.repairAfterAcquire(l, a.last)
 	return l, nil
 }
 

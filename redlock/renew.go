@@ -45,7 +45,7 @@ func (s scheduler) hasten(l *Lock, d time.Duration) {
 // hastenAll brings all renewals forward, so that they repair a node that has returned.
 func (s scheduler) hastenAll() {
 	for _, l := range slices.Backward(s.renewals.Items()) { // those that are due last gain the most
-		l.lease.resetSpreadDelay()
+		l.lease.resetRepairDelay()
 		s.hasten(l, 0)
 	}
 }
@@ -85,7 +85,7 @@ func (m *Manager) onDue(l *Lock) {
 
 // renew starts a renewal. No goroutine waits for it, because there may be a million locks.
 func (m *Manager) renew(l *Lock) {
-	l.lease.doubleSpreadDelay() // repairAfter resets it once every node has confirmed the lock
+	l.lease.doubleRepairDelay() // repairAfter resets it once every node has confirmed the lock
 	c := confirmation{lock: l, op: "renew", start: time.Now(), ttl: l.lease.ttl}
 	op := c.nodeOp()
 	op.Background = true

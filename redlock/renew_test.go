@@ -222,7 +222,7 @@ func TestRenew_RepairLastsAsLong(t *testing.T) {
 	})
 }
 
-// A renewed lock survives a node that fails before the lock has spread.
+// A renewed lock survives a node that fails before the lock has been repaired.
 func TestRenew_BareMajority(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
@@ -235,7 +235,7 @@ func TestRenew_BareMajority(t *testing.T) {
 	})
 }
 
-// A renewed lock spreads to all nodes long before its first regular renewal.
+// A renewed lock is repaired on all nodes long before its first regular renewal.
 func TestRenew_AfterContention(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {

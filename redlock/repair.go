@@ -25,13 +25,13 @@ func (m *Manager) repairAfter(l *Lock, r *vote.Round) {
 		switch {
 		case result.Vote == node.No, result.Discovered: // a discovered key may have another fencing token
 			m.repair(l, n, r.Op.Round)
-			m.spreadTo(l, n) // the next round shows whether the repair succeeded
+			m.renewSoonFor(l, n) // the next round shows whether the repair succeeded
 		case result.Unreachable: // it may have restarted, and have returned during the round
-			m.spreadTo(l, n)
+			m.renewSoonFor(l, n)
 		case result.Vote == node.Failed && !n.Holds(l.record):
-			m.spreadTo(l, n)
+			m.renewSoonFor(l, n)
 		case r.Tally().Yes == len(m.quorum.Nodes):
-			l.lease.resetSpreadDelay()
+			l.lease.resetRepairDelay()
 		}
 	})
 }
@@ -51,28 +51,29 @@ func (m *Manager) repair(l *Lock, n *node.Node, round uint32) {
 	n.Post(op)
 }
 
-// spreadTo brings the next renewal forward for a node that may lack the key. If the node is not
+// renewSoonFor brings the next renewal forward for a node that may lack the key. If the node is not
 // connected, that happens when it returns.
-func (m *Manager) spreadTo(l *Lock, n *node.Node) {
+func (m *Manager) renewSoonFor(l *Lock, n *node.Node) {
 	if l.lease.autoRenew && n.Connected() {
-		m.scheduler.hasten(l, l.lease.spreadDelay())
+		m.scheduler.hasten(l, l.lease.repairDelay())
 	}
 }
 
-// followAcquire aligns the nodes with a lock that has won round r, including those that reply later.
-func (m *Manager) followAcquire(l *Lock, r *vote.Round) {
+// repairAfterAcquire repairs the nodes that differ from a lock that has won round r, including
+// those that reply later.
+func (m *Manager) repairAfterAcquire(l *Lock, r *vote.Round) {
 	if l.lease.autoRenew || l.Fence() != 0 || l.chosen != nil {
-		r.Observe(func(i int, result *node.Result) { m.align(l, m.quorum.Nodes[i], result) })
+		r.Observe(func(i int, result *node.Result) { m.repairNew(l, m.quorum.Nodes[i], result) })
 	}
 }
 
-// align corrects a node whose vote on a new lock differed from the majority's.
-func (m *Manager) align(l *Lock, n *node.Node, result *node.Result) {
+// repairNew repairs a node whose vote on a new lock differed from the majority's.
+func (m *Manager) repairNew(l *Lock, n *node.Node, result *node.Result) {
 	if result.SameToken { // an earlier use of the token left this key
 		m.repair(l, n, 0)
 	}
 	if result.Vote != node.Yes {
-		m.spreadTo(l, n)
+		m.renewSoonFor(l, n)
 	} else if result.Fence != l.Fence() {
 		n.Post(node.SetFence(l.record, result.Fence))
 	}

@@ -105,7 +105,7 @@ func TestRepair_IdleClient(t *testing.T) {
 	})
 }
 
-// Renewed locks spread to a node that returns, at a limited pace.
+// Renewed locks are repaired on a node that returns, at a limited pace.
 func TestRepair_NodeReturns(t *testing.T) {
 	t.Parallel()
 	const locks = 300

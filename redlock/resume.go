@@ -113,7 +113,7 @@ func (a *acquisition) adopt(ctx context.Context, l *Lock, holders vote.Votes) er
 		return err
 	}
 	for i, n := range m.quorum.Nodes {
-		m.align(l, n, holders[i])
+		m.repairNew(l, n, holders[i])
 	}
 	return nil
 }
