@@ -141,7 +141,7 @@ type lockOptions struct {
 	noExpiry           bool
 	autoRenew          bool
 	fence              bool
-	reusableToken      bool // another process may acquire with the same token next
+	callerChosen       bool // another process may acquire with the same token next
 	ignoreReleaseError bool
 
 	check validator

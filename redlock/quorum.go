@@ -66,7 +66,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 	}
 	l := &Lock{
 		m:      m,
-		record: node.NewRecord(a.key, token, len(m.quorum.Nodes), o.reusableToken),
+		record: node.NewRecord(a.key, token, len(m.quorum.Nodes), o.callerChosen),
 		turn:   a.turn,
 		carry:  o.carry,
 		lease: lease{
@@ -77,7 +77,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 		},
 	}
 	l.record.Shared = o.shared
-	if o.reusableToken {
+	if o.callerChosen {
 		l.chosen = &chosenToken{m: m, lock: l}
 	}
 	l.lease.until = m.validUntil(l, start, o.ttl)
@@ -108,7 +108,7 @@ func (a *acquisition) usesScript() bool {
 // awaitMajority returns nil if a majority grants the lock before its validity ends.
 func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Time) error {
 	until := vote.Tally.Decided
-	// A given token can be released, and an expiry removed, only where the grant is known.
+	// A caller-chosen token can be released, and an expiry removed, only where the grant is known.
 	if a.opts.token != "" || a.opts.noExpiry {
 		until = vote.Tally.Complete
 	}

@@ -29,7 +29,7 @@ func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...Lo
 		o.check.add(checkToken(token))
 		_, generated := node.Owner(token)
 		o.token = token
-		o.reusableToken = !generated
+		o.callerChosen = !generated
 	})
 	return m.acquire(ctx, "resume", resource, withToken, (*acquisition).resume)
 }

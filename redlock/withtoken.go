@@ -27,7 +27,7 @@ func WithToken(token string) LockOption {
 		o.check.that(token != "", "token", "must not be empty; omit WithToken for a random token")
 		o.check.add(checkToken(token))
 		o.token = token
-		o.reusableToken = true
+		o.callerChosen = true
 	})
 }
 
