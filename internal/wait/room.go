@@ -55,28 +55,28 @@ type turnstile struct {
 	users      int
 	removal    *time.Timer
 	queue      *queue.Queue // nil until a caller needs it
-	queued     sighting     // of other processes in the queue; for readers, of writers
-	subscribed sighting     // of clients that a release has notified, whether they are in the queue or not
+	queued     otherWaiters // of other processes in the queue; for readers, of writers
+	subscribed otherWaiters // of clients that a release has notified, whether they are in the queue or not
 	listened   bool         // this process has been one of those clients since its last release
 }
 
 var turnstiles = sync.Pool{New: func() any { return new(turnstile) }}
 
-// A sighting is the last news about the waiters of other processes.
-type sighting struct {
+// otherWaiters is what is known about the waiters of other processes.
+type otherWaiters struct {
 	present bool
 	goneAt  time.Time
 }
 
-func (s *sighting) note(present bool) {
-	if s.present && !present {
-		s.goneAt = time.Now()
+func (o *otherWaiters) note(present bool) {
+	if o.present && !present {
+		o.goneAt = time.Now()
 	}
-	s.present = present
+	o.present = present
 }
 
-func (s *sighting) recent() bool {
-	return s.present || !s.goneAt.IsZero() && time.Since(s.goneAt) < returnTime
+func (o *otherWaiters) recent() bool {
+	return o.present || !o.goneAt.IsZero() && time.Since(o.goneAt) < returnTime
 }
 
 // Contended reports whether anyone, here or elsewhere, is known to wait for a resource. It does no I/O.
@@ -196,7 +196,7 @@ func (t *turnstile) expire() {
 }
 
 // noteLocked records news about the waiters of a resource. News of their presence is kept for lingerTime.
-func (r *Room) noteLocked(id queue.ID, present bool, of func(*turnstile) *sighting) {
+func (r *Room) noteLocked(id queue.ID, present bool, of func(*turnstile) *otherWaiters) {
 	if present {
 		defer r.closeLocked(r.openLocked(id))
 	}

@@ -38,7 +38,7 @@ func (r *Room) observe(id queue.ID, d *queue.Departure) *queue.Departure {
 	d.Report = func(othersWait bool) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.noteLocked(id, othersWait, func(t *turnstile) *sighting { return &t.queued })
+		r.noteLocked(id, othersWait, func(t *turnstile) *otherWaiters { return &t.queued })
 	}
 	return d
 }
@@ -103,5 +103,5 @@ func (r *Room) Notified(key string, t *Turn, subscribers int) {
 		subscribers--
 		gate.listened = gate.queue.Listening()
 	}
-	r.noteLocked(id, subscribers > 0, func(t *turnstile) *sighting { return &t.subscribed })
+	r.noteLocked(id, subscribers > 0, func(t *turnstile) *otherWaiters { return &t.subscribed })
 }
