@@ -15,14 +15,14 @@ import (
 const attemptSlack = 5 * time.Millisecond
 
 // A line has the callers of this process for one resource, in order, and what their attempts have shown.
-// Only the callers with a seat contact the nodes. It does no I/O, and is safe for concurrent use.
+// Only the first few are active, and contact the nodes. It does no I/O, and is safe for concurrent use.
 type line struct {
-	seats         int
+	maxActive     int
 	maxOutageTime time.Duration // see Config
 
 	mu      sync.Mutex // guards the fields below, and those of the callers
-	seated  []*caller
-	waiting list.List // of *caller, without a seat
+	active  []*caller
+	waiting list.List // of *caller, not active yet
 	late    list.List // likewise, and passed over because they are about to give up
 
 	attemptTime time.Duration // what an attempt takes if a majority decides it
@@ -37,7 +37,7 @@ type caller struct {
 	deadline time.Time // zero for none
 
 	// The line's mutex guards these.
-	list         *list.List // nil while it has a seat
+	list         *list.List // nil while it is active
 	element      *list.Element
 	inherited    *queue.Entry
 	releasedHere bool
@@ -62,15 +62,15 @@ func (c *caller) signalLocked() {
 
 // A position is what a caller needs to know about its line.
 type position struct {
-	seated   bool
-	head     bool // it has had its seat longest
+	active   bool
+	head     bool // it has been active longest
 	followed bool // it is not the only caller
 
 	inOutage  bool  // the last attempt has reached no quorum
 	outageErr error // set once that has lasted too long for a caller without Request.Wait
 
 	// These are events, which are reported once.
-	inherited    *queue.Entry // from the caller that had its seat before
+	inherited    *queue.Entry // from the caller that it has replaced
 	releasedHere bool         // this process has released the resource
 }
 
@@ -78,8 +78,8 @@ func (l *line) position(c *caller) position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := position{
-		seated:       c.list == nil,
-		head:         l.seated[0] == c,
+		active:       c.list == nil,
+		head:         l.active[0] == c,
 		followed:     l.lenLocked() > 1,
 		inOutage:     l.outage.attempts > 0,
 		inherited:    c.inherited,
@@ -107,12 +107,12 @@ func (l *line) signals(c *caller) <-chan struct{} {
 	return c.wake
 }
 
-func (l *line) lenLocked() int { return len(l.seated) + l.waiting.Len() + l.late.Len() }
+func (l *line) lenLocked() int { return len(l.active) + l.waiting.Len() + l.late.Len() }
 
 func (l *line) empty() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.seated) == 0
+	return len(l.active) == 0
 }
 
 // enter adds a caller at the back.
@@ -120,16 +120,16 @@ func (l *line) enter(c *caller) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lenLocked() == 1 {
-		l.seated[0].signalLocked()
+		l.active[0].signalLocked()
 	}
-	if len(l.seated) < l.seats {
-		l.seated = append(l.seated, c)
+	if len(l.active) < l.maxActive {
+		l.active = append(l.active, c)
 		return
 	}
 	c.moveLocked(&l.waiting)
 }
 
-// exit removes a caller. Its seat and its entry, which may be nil, go to the next. It returns the
+// exit removes a caller. The next takes its place and its entry, which may be nil. It returns the
 // entry if nobody is left to inherit it.
 func (l *line) exit(c *caller, entry *queue.Entry) (unwanted *queue.Entry) {
 	l.mu.Lock()
@@ -142,8 +142,8 @@ func (l *line) exit(c *caller, entry *queue.Entry) (unwanted *queue.Entry) {
 	if next == nil && l.late.Len() > 0 {
 		next = l.late.Front().Value.(*caller)
 	}
-	unwanted = l.passSeatLocked(c, next, entry)
-	if len(l.seated) == 0 {
+	unwanted = l.replaceLocked(c, next, entry)
+	if len(l.active) == 0 {
 		l.outage = outage{}
 		l.lastErr = nil
 		l.answered = false
@@ -151,7 +151,7 @@ func (l *line) exit(c *caller, entry *queue.Entry) (unwanted *queue.Entry) {
 	return unwanted
 }
 
-// yield passes the seat and the entry of c on if it has no time left for an attempt, and another caller has.
+// yield passes the place and the entry of c on if it has no time left for an attempt, and another caller has.
 // It reports whether it did.
 func (l *line) yield(c *caller, entry *queue.Entry) bool {
 	if c.deadline.IsZero() {
@@ -166,14 +166,14 @@ func (l *line) yield(c *caller, entry *queue.Entry) bool {
 	if next == nil {
 		return false
 	}
-	l.passSeatLocked(c, next, entry)
+	l.replaceLocked(c, next, entry)
 	c.moveLocked(&l.late)
 	return true
 }
 
 func (l *line) hasTimeLocked(c *caller) bool { return c.timeLeft() >= 2*l.attemptTime+attemptSlack }
 
-// nextLocked returns the first caller without a seat that has time for an attempt, or nil.
+// nextLocked returns the first inactive caller that has time for an attempt, or nil.
 func (l *line) nextLocked() *caller {
 	for l.waiting.Len() > 0 {
 		c := l.waiting.Front().Value.(*caller)
@@ -185,14 +185,14 @@ func (l *line) nextLocked() *caller {
 	return nil
 }
 
-// passSeatLocked gives the seat and the entry of c to next. If that is nil, it returns the entry.
-func (l *line) passSeatLocked(c, next *caller, entry *queue.Entry) (unwanted *queue.Entry) {
+// replaceLocked makes next active in place of c, with its entry. If next is nil, it returns the entry.
+func (l *line) replaceLocked(c, next *caller, entry *queue.Entry) (unwanted *queue.Entry) {
 	entry = cmp.Or(entry, c.inherited)
 	c.inherited = nil
-	i := slices.Index(l.seated, c)
-	l.seated = slices.Delete(l.seated, i, i+1)
-	if i == 0 && len(l.seated) > 0 {
-		l.seated[0].signalLocked()
+	i := slices.Index(l.active, c)
+	l.active = slices.Delete(l.active, i, i+1)
+	if i == 0 && len(l.active) > 0 {
+		l.active[0].signalLocked()
 	}
 	if next == nil {
 		return entry
@@ -200,7 +200,7 @@ func (l *line) passSeatLocked(c, next *caller, entry *queue.Entry) (unwanted *qu
 	next.moveLocked(nil)
 	next.inherited = entry
 	next.signalLocked()
-	l.seated = append(l.seated, next)
+	l.active = append(l.active, next)
 	return nil
 }
 
@@ -219,9 +219,9 @@ func (c *caller) moveLocked(to *list.List) {
 func (l *line) released() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.seated) > 0 {
-		l.seated[0].releasedHere = true
-		l.seated[0].signalLocked()
+	if len(l.active) > 0 {
+		l.active[0].releasedHere = true
+		l.active[0].signalLocked()
 	}
 }
 
@@ -251,7 +251,7 @@ func (l *line) record(outcome Outcome, start time.Time) {
 }
 
 func (l *line) signalAllLocked() {
-	for _, c := range l.seated {
+	for _, c := range l.active {
 		c.signalLocked()
 	}
 	for _, callers := range []*list.List{&l.waiting, &l.late} {

@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// maxReaderSeats keeps a crowd of readers from flooding the nodes. The others follow in the next group.
-	maxReaderSeats = 1024
+	// maxActiveReaders keeps a crowd of readers from flooding the nodes. The others follow in the next group.
+	maxActiveReaders = 1024
 
 	// lingerTime is how long a contended turnstile outlives its callers. A caller that returns meanwhile
 	// finds its subscription in place, and knows that it must go to the back of the queue.
@@ -95,7 +95,7 @@ func (t *turnstile) contended() bool {
 }
 
 func (t *turnstile) contendedLocked() bool {
-	// The line alone does not keep the callers for permits in order, because they try without a seat.
+	// The line alone does not keep the callers for permits in order, because inactive ones try too.
 	waitsHere := t.id.Permits > 0 && t.queue != nil && t.queue.Len() > 0
 	return waitsHere || t.queued.recent() || t.subscribed.recent()
 }
@@ -136,7 +136,7 @@ func (r *Room) openLocked(id queue.ID) *turnstile {
 		t = turnstiles.Get().(*turnstile)
 		t.room = r
 		t.id = id
-		t.line.seats = seats(id)
+		t.line.maxActive = maxActive(id)
 		t.line.maxOutageTime = r.cfg.MaxOutageTime
 		r.turnstiles[id] = t
 	}
@@ -144,10 +144,10 @@ func (r *Room) openLocked(id queue.ID) *turnstile {
 	return t
 }
 
-// seats returns how many callers of this process can be served together.
-func seats(id queue.ID) int {
+// maxActive returns how many callers of this process can be served together.
+func maxActive(id queue.ID) int {
 	if id.Shared {
-		return maxReaderSeats
+		return maxActiveReaders
 	}
 	return max(id.Permits, 1)
 }
@@ -172,7 +172,7 @@ func (r *Room) closeLocked(t *turnstile) {
 	case t.queue == nil && !t.contendedLocked():
 		delete(r.turnstiles, t.id)
 		if t.removal == nil { // nothing else refers to it
-			*t = turnstile{line: line{seated: t.line.seated}}
+			*t = turnstile{line: line{active: t.line.active}}
 			turnstiles.Put(t)
 		}
 	case t.removal == nil:

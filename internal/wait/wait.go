@@ -3,15 +3,15 @@
 //
 // A manager has one [Room], and that has a turnstile for each resource in demand. Three parts work together:
 //
-//   - The line (line.go) has the callers of this process, in order. It gives the first of them a seat, or
+//   - The line (line.go) has the callers of this process, in order. The first of them is active, or
 //     the first few if the resource admits several holders. It does no I/O.
-//   - The queue (package queue) has an entry for each seated caller of all processes, in order, on the
+//   - The queue (package queue) has an entry for each active caller of all processes, in order, on the
 //     nodes. It knows nothing about locks.
 //   - The [Resource] makes one attempt. It does not know who waits.
 //
 // This file has the loop that connects them:
 //
-//	wait for a seat
+//	wait to become active
 //	if no waiters are known: try, and return if it succeeds
 //	join the queue
 //	loop:
@@ -109,7 +109,7 @@ func (w *waiter) run() Result {
 			}
 		case w.mayBarge(at):
 			w.barge()
-		case !at.seated:
+		case !at.active:
 			w.ctx = w.limit
 			w.sleep(never)
 		case at.inOutage:
@@ -129,7 +129,7 @@ func (w *waiter) run() Result {
 // The callers for a lock take turns even at that, because only one of them can succeed.
 func (w *waiter) mayBarge(at position) bool {
 	isNew := !w.attempted && w.entry == nil
-	return isNew && (at.seated || !w.req.exclusive()) && !w.turnstile.contended()
+	return isNew && (at.active || !w.req.exclusive()) && !w.turnstile.contended()
 }
 
 // barge makes the first attempt. Behind a holder in this process, it first waits briefly for the release,
