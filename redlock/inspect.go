@@ -43,13 +43,13 @@ func (m *Manager) read(ctx context.Context, key string) vote.Votes {
 // It returns none if no majority of the nodes replies.
 func (m *Manager) listOwners(ctx context.Context, op node.Op) (owners []string, total int) {
 	r := m.quorum.Send(op)
-	if !r.Wait(ctx, m.adviceTimeouts(), vote.Tally.Decided).Won() {
+	if !r.Wait(ctx, m.advisoryTimeouts(), vote.Tally.Decided).Won() {
 		return nil, 0
 	}
 	lists := slices.DeleteFunc(r.Votes(), func(r *node.Result) bool { return r.Vote != node.Yes })
-	slices.SortFunc(lists, func(a, b *node.Result) int { return cmp.Compare(a.Advice.Waiting, b.Advice.Waiting) })
-	typical := lists[len(lists)/2].Advice
-	return typical.Owners, typical.Waiting
+	slices.SortFunc(lists, func(a, b *node.Result) int { return cmp.Compare(a.Count, b.Count) })
+	typical := lists[len(lists)/2]
+	return typical.Owners, typical.Count
 }
 
 func (m *Manager) newState(resource string, keys vote.Votes) State {

@@ -142,7 +142,7 @@ func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	for _, n := range q.Nodes {
 		n.Survey(keys, r)
 	}
-	timeout := p.a.m.adviceTimeouts()
+	timeout := p.a.m.advisoryTimeouts()
 	r.Wait(p.ctx, timeout, vote.Tally.Decided)
 	free, unknown, undecided := classifyPermits(candidates, r.Votes())
 	if len(free) == 0 && undecided {
@@ -164,7 +164,7 @@ func classifyPermits(candidates []int, surveys vote.Votes) (free, unknown []int,
 		var states [node.KeyExists + 1]int
 		for _, r := range surveys {
 			if r.Vote == node.Yes {
-				states[r.Advice.Keys[i]]++
+				states[r.Keys[i]]++
 			}
 		}
 		switch {

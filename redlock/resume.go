@@ -68,7 +68,7 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 func (a *acquisition) isReader(ctx context.Context) bool {
 	q := a.m.quorum
 	op := node.IsReader(a.opts.key, a.opts.token)
-	return q.Run(ctx, q.NewCalls, op, a.m.adviceTimeouts(), vote.Tally.Decided).Tally().Won()
+	return q.Run(ctx, q.NewCalls, op, a.m.advisoryTimeouts(), vote.Tally.Decided).Tally().Won()
 }
 
 // restoreValidity sets the validity of l from the TTLs that the nodes reported.

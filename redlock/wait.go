@@ -21,8 +21,8 @@ const (
 	// maxOutageTime is how long attempts without a quorum may take before Lock gives up, however few they are.
 	maxOutageTime = 2 * time.Second
 
-	// maxAdviceWait limits the wait for replies that no lock depends on.
-	maxAdviceWait = time.Second
+	// maxAdvisoryWait limits the wait for replies that no lock depends on.
+	maxAdvisoryWait = time.Second
 )
 
 func (m *Manager) newRoom() *wait.Room {
@@ -37,8 +37,8 @@ func (m *Manager) newRoom() *wait.Room {
 	return wait.NewRoom(m.ctx, cfg)
 }
 
-func (m *Manager) adviceTimeouts() vote.Timeouts {
-	return m.cfg.timeouts(m.cfg.TTL).AtMost(maxAdviceWait)
+func (m *Manager) advisoryTimeouts() vote.Timeouts {
+	return m.cfg.timeouts(m.cfg.TTL).AtMost(maxAdvisoryWait)
 }
 
 func (o *lockOptions) queue() queue.ID {
@@ -83,7 +83,7 @@ func (a *acquisition) mayAwaitOwnToken(ctx context.Context) bool {
 		return false
 	}
 	queues := m.waiters.Contended(o.queue())
-	timeout := m.cfg.timeouts(o.ttl).AtMost(min(cmp.Or(o.wait, maxAdviceWait), maxAdviceWait))
+	timeout := m.cfg.timeouts(o.ttl).AtMost(min(cmp.Or(o.wait, maxAdvisoryWait), maxAdvisoryWait))
 	return a.everyKey(func(key string) bool {
 		a.key = key
 		if holder := m.held.valid(key); holder != nil {

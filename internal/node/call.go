@@ -68,7 +68,7 @@ func (c *command) Done(r *link.Result) (plausible bool) {
 	case r.Err != nil:
 		result = &Result{Vote: Failed, Err: r.Err, Unreachable: true, InDoubt: r.Unknown}
 	case c.kind.advisory():
-		result = c.decodeAdviceLocked(&r.Reply)
+		result = c.decodeAdvisoryLocked(&r.Reply)
 	default:
 		result = decode(c.kind, &r.Reply)
 	}

@@ -88,11 +88,11 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 	case opExists:
 		return link.Request{Args: append(buf, "EXISTS", op.key)}
 	case opJoin, opLeave:
-		return link.Request{Script: queueScript, Args: n.queueArgs(buf, op.advice)}
+		return link.Request{Script: queueScript, Args: n.queueArgs(buf, op.args)}
 	case opWaiters:
-		return link.Request{Script: waitersScript, Args: n.queueArgs(buf, op.advice)}
+		return link.Request{Script: waitersScript, Args: n.queueArgs(buf, op.args)}
 	case opSurvey:
-		return link.Request{Script: surveyScript, Args: op.advice.appendKeys(buf)}
+		return link.Request{Script: surveyScript, Args: op.args.appendKeys(buf)}
 	default:
 		return link.Request{Script: pingScript, Args: n.pingArgs(buf, op)}
 	}

@@ -35,7 +35,7 @@ type Op struct {
 	shared   bool // it concerns a reader
 	arriving bool // see Arrive
 
-	advice *advice // the arguments of an advisory operation
+	args *advisoryArgs // the arguments of an advisory operation
 }
 
 // opKind selects an operation's command (encode.go) and its valid replies (decode.go).

@@ -77,11 +77,11 @@ func (q Queue) update(kind opKind, action, waiter string, args ...string) Op {
 func (q Queue) op(kind opKind, args ...string) Op {
 	op := keyOp(kind, q.Key, "")
 	op.Background = true
-	op.advice = &advice{keys: []string{q.name()}, channels: q.channelPrefix(), args: args}
+	op.args = &advisoryArgs{keys: []string{q.name()}, channels: q.channelPrefix(), args: args}
 	return op
 }
 
-func (n *Node) queueArgs(buf []string, a *advice) []string {
+func (n *Node) queueArgs(buf []string, a *advisoryArgs) []string {
 	sharded := "0"
 	if n.layout.shardedChannel {
 		sharded = "1"

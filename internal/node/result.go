@@ -35,7 +35,11 @@ type Result struct {
 	Subscribers int    // how many clients a release notified
 	Discovered  bool   // an extend found the key although the node never confirmed setting it
 
-	Advice *Advice // the reply to an advisory operation that voted Yes
+	// An advisory operation that votes Yes sets some of these.
+	Place  *Place     // after a join
+	Count  int        // of the waiters after one has left, or of all in a list
+	Owners []string   // of the first in a list
+	Keys   []KeyState // for each key of a survey
 }
 
 // Holds reports whether a read found token in the key.

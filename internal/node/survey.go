@@ -25,7 +25,7 @@ func (n *Node) Survey(keys []string, to Receiver) {
 		return
 	}
 	op := keyOp(opSurvey, keys[0], "")
-	op.advice = &advice{keys: keys}
+	op.args = &advisoryArgs{keys: keys}
 	n.Send(&Call{Op: &op, Receiver: s})
 }
 
@@ -81,21 +81,21 @@ func (k surveyedKey) Receive(node int, r *Result) {
 		return
 	}
 	if s.replied.Load() {
-		r = &Result{Vote: Yes, Advice: &Advice{Keys: s.states}}
+		r = &Result{Vote: Yes, Keys: s.states}
 	}
 	s.to.Receive(node, r)
 }
 
-func decodeSurvey(r *link.Reply, keys int) *Advice {
+func decodeSurvey(r *link.Reply, keys int) *Result {
 	if r.Kind != link.KindString || len(r.Text) != keys {
-		return nil
+		return implausible
 	}
-	a := &Advice{Keys: make([]KeyState, keys)}
+	found := &Result{Vote: Yes, Keys: make([]KeyState, keys)}
 	for i, digit := range r.Text {
-		a.Keys[i] = KeyExists
+		found.Keys[i] = KeyExists
 		if digit == '0' {
-			a.Keys[i] = KeyFree
+			found.Keys[i] = KeyFree
 		}
 	}
-	return a
+	return found
 }

@@ -141,7 +141,7 @@ func (e *Entry) Receive(i int, r *node.Result) {
 	case r.Vote != node.Yes:
 		v.place = absent
 	default:
-		e.placeLocked(v, r.Advice.Place)
+		e.placeLocked(v, *r.Place)
 		e.agreeLocked()
 	}
 	e.evaluateLocked()

@@ -100,6 +100,6 @@ func (d *Departure) count(r *node.Result) (othersWait, decides bool) {
 		return d.othersWait, len(d.client.nodes)-d.failed == majority-1
 	}
 	d.replied++
-	d.othersWait = d.othersWait || r.Advice.Waiting > d.own
+	d.othersWait = d.othersWait || r.Count > d.own
 	return d.othersWait, d.replied == majority
 }

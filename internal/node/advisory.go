@@ -10,25 +10,15 @@ import (
 	"github.com/redlock-go/redlock/internal/link"
 )
 
-// advice holds the arguments of an advisory operation.
-type advice struct {
+// advisoryArgs holds the arguments of an advisory operation.
+type advisoryArgs struct {
 	keys     []string
 	channels string
 	args     []string
 }
 
-func (a *advice) appendKeys(buf []string) []string {
+func (a *advisoryArgs) appendKeys(buf []string) []string {
 	return append(append(buf, strconv.Itoa(len(a.keys))), a.keys...)
-}
-
-// Advice is the reply to an advisory operation. Each operation sets some of its fields.
-type Advice struct {
-	Place Place // after a join
-
-	Waiting int      // the number of waiters after one has left, or the length of a list
-	Owners  []string // of the first in a list
-
-	Keys []KeyState // for each key of a survey
 }
 
 // A Place is a waiter's position in a queue.
@@ -39,8 +29,8 @@ type Place struct {
 	HookPrefix string        // what a client's hook has put before the key
 }
 
-// decodeAdviceLocked turns the reply to an advisory operation into a result.
-func (c *command) decodeAdviceLocked(r *link.Reply) *Result {
+// decodeAdvisoryLocked turns the reply to an advisory operation into a result.
+func (c *command) decodeAdvisoryLocked(r *link.Reply) *Result {
 	if r.Kind == link.KindError {
 		result := &Result{Vote: Failed, Err: r.Error(), Unreachable: r.NeedsReconnect()}
 		if isRefusal(r) && (c.kind == opJoin || c.kind == opLeave) {
@@ -48,32 +38,32 @@ func (c *command) decodeAdviceLocked(r *link.Reply) *Result {
 		}
 		return result
 	}
-	var a *Advice
 	switch c.kind {
 	case opJoin:
 		c.node.queueRefusal.until = time.Time{}
-		a = decodeJoin(r)
+		return decodeJoin(r)
 	case opLeave:
-		if r.Kind == link.KindInteger {
-			a = &Advice{Waiting: int(r.N)}
-		}
-	case opWaiters, opReaders:
-		a = decodeWaiters(r)
+		return decodeLeave(r)
 	case opSurvey:
-		a = decodeSurvey(r, len(c.Op.advice.keys))
+		return decodeSurvey(r, len(c.Op.args.keys))
+	default: // opWaiters and opReaders
+		return decodeList(r)
 	}
-	if a == nil {
-		return implausible
-	}
-	return &Result{Vote: Yes, Advice: a}
 }
 
-func decodeJoin(r *link.Reply) *Advice {
+func decodeLeave(r *link.Reply) *Result {
+	if r.Kind != link.KindInteger {
+		return implausible
+	}
+	return &Result{Vote: Yes, Count: int(r.N)}
+}
+
+func decodeJoin(r *link.Reply) *Result {
 	notInteger := func(item link.Reply) bool { return item.Kind != link.KindInteger }
 	if len(r.Items) != 4 || slices.ContainsFunc(r.Items[:3], notInteger) {
-		return nil
+		return implausible
 	}
-	return &Advice{Place: Place{
+	return &Result{Vote: Yes, Place: &Place{
 		Ticket:     r.Items[0].N,
 		Ahead:      int(r.Items[1].N),
 		NextExpiry: time.Duration(max(r.Items[2].N, 0)) * time.Millisecond,
@@ -81,16 +71,16 @@ func decodeJoin(r *link.Reply) *Advice {
 	}}
 }
 
-func decodeWaiters(r *link.Reply) *Advice {
+func decodeList(r *link.Reply) *Result {
 	if len(r.Items) == 0 || r.Items[0].Kind != link.KindInteger {
-		return nil
+		return implausible
 	}
-	a := &Advice{Waiting: int(r.Items[0].N)}
+	list := &Result{Vote: Yes, Count: int(r.Items[0].N)}
 	for _, id := range r.Items[1:] {
 		_, owner, _ := strings.Cut(string(id.Text), "@")
-		a.Owners = append(a.Owners, owner)
+		list.Owners = append(list.Owners, owner)
 	}
-	return a
+	return list
 }
 
 // refusalTime is how long a server's refusal of the queue is believed, unless a join succeeds.
