@@ -81,7 +81,7 @@ func (c *command) Done(r *link.Result) (plausible bool) {
 	}
 	plausible = result != implausible
 	if c.Op.record != nil {
-		result = c.recordLocked(result, r)
+		result = c.applyLocked(result, r)
 	}
 	if result.Vote == Yes && r.ReplicaErr != nil {
 		result = Failure(r.ReplicaErr)
@@ -119,8 +119,8 @@ func (c *command) resendWithSourceLocked() bool {
 	return c.node.transport.SendLocked(c, link.Background) == nil
 }
 
-// recordLocked applies a result to the record's claim, and returns the result that counts.
-func (c *command) recordLocked(result *Result, r *link.Result) *Result {
+// applyLocked updates the record's claim with a result, and returns the result that counts.
+func (c *command) applyLocked(result *Result, r *link.Result) *Result {
 	n, rec := c.node, c.Op.record
 	if r.Err != nil {
 		n.missedOps = true
@@ -129,7 +129,7 @@ func (c *command) recordLocked(result *Result, r *link.Result) *Result {
 	}
 	claim := n.tracker.claim(rec)
 	before := *claim
-	claim.record(c.kind, c.seq, outcome{
+	claim.apply(c.kind, c.seq, outcome{
 		vote:    result.Vote,
 		unknown: r.Unknown || result == implausible,
 		settles: result != implausible && (r.Settles(rec.longest()) || n.tracker.draining && r.IsLatest()),

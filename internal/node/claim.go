@@ -55,22 +55,22 @@ func (c *claim) send(kind opKind) uint16 {
 	return c.seq
 }
 
-// record applies the outcome of the command with the given sequence number.
-func (c *claim) record(kind opKind, seq uint16, o outcome) {
+// apply updates the claim with the outcome of the command with the given sequence number.
+func (c *claim) apply(kind opKind, seq uint16, o outcome) {
 	if o.settles {
 		c.inDoubt = false
 	}
 	switch {
 	case kind.creates():
-		c.recordAcquire(seq, o)
+		c.applyAcquire(seq, o)
 	case kind == opRelease:
-		c.recordRelease(seq, o)
+		c.applyRelease(seq, o)
 	default:
-		c.recordObservation(o.vote)
+		c.applyObservation(o.vote)
 	}
 }
 
-func (c *claim) recordAcquire(seq uint16, o outcome) {
+func (c *claim) applyAcquire(seq uint16, o outcome) {
 	if o.unknown {
 		c.inDoubt = true
 	}
@@ -86,7 +86,7 @@ func (c *claim) recordAcquire(seq uint16, o outcome) {
 	}
 }
 
-func (c *claim) recordRelease(seq uint16, o outcome) {
+func (c *claim) applyRelease(seq uint16, o outcome) {
 	if o.unknown {
 		c.inDoubt = true
 	}
@@ -103,8 +103,8 @@ func (c *claim) recordRelease(seq uint16, o outcome) {
 	}
 }
 
-// recordObservation applies the node's answer to whether the key holds the token.
-func (c *claim) recordObservation(vote Vote) {
+// applyObservation updates the claim with the node's answer to whether the key holds the token.
+func (c *claim) applyObservation(vote Vote) {
 	finished := c.ended && c.state == absent
 	if finished || c.inFlight() || vote == Failed {
 		return

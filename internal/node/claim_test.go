@@ -59,7 +59,7 @@ func (m *model) lose() {
 	m.logf("lose the connection")
 	m.up = false
 	for _, c := range m.last().sent[m.last().read:] {
-		m.claim.record(c.kind, c.number, outcome{vote: Failed, unknown: true})
+		m.claim.apply(c.kind, c.number, outcome{vote: Failed, unknown: true})
 	}
 }
 
@@ -90,7 +90,7 @@ func (m *model) readReply() {
 	}
 	cmd := c.sent[c.read]
 	c.read++
-	m.claim.record(cmd.kind, cmd.number, outcome{vote: cmd.vote, settles: true})
+	m.claim.apply(cmd.kind, cmd.number, outcome{vote: cmd.vote, settles: true})
 	m.logf("read the reply to %d (%d): phase %d", cmd.kind, cmd.number, m.claim.state)
 }
 
