@@ -22,7 +22,7 @@ func (m *Mutex) Lock() { m.mu.Lock() }
 // taskLists saves an allocation for each read of replies.
 var taskLists = sync.Pool{New: func() any { return new([]Task) }}
 
-// AfterUnlock makes the next Unlock run t. The caller must hold m.
+// AfterUnlock makes the next UnlockAndRun run t. The caller must hold m.
 func (m *Mutex) AfterUnlock(t Task) {
 	if m.deferred == nil {
 		m.deferred = taskLists.Get().(*[]Task)
@@ -30,8 +30,8 @@ func (m *Mutex) AfterUnlock(t Task) {
 	*m.deferred = append(*m.deferred, t)
 }
 
-// Unlock unlocks m and then runs the deferred tasks in order.
-func (m *Mutex) Unlock() {
+// UnlockAndRun unlocks m and then runs the deferred tasks in order. They write to a socket, and deliver results.
+func (m *Mutex) UnlockAndRun() {
 	tasks := m.deferred
 	m.deferred = nil
 	m.mu.Unlock()

@@ -60,7 +60,7 @@ func (s *Supervisor) ErrLocked() error { return s.outage.ErrLocked() }
 // NoteReply records that the server has replied to the attempt to connect that is in progress.
 func (s *Supervisor) NoteReply() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.mu.UnlockAndRun()
 	s.answering = true
 }
 
@@ -117,7 +117,7 @@ func (s *Supervisor) run() {
 // fail records that the session which began at start never worked.
 func (s *Supervisor) fail(cause error, start time.Time) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.mu.UnlockAndRun()
 	s.answering = false
 	s.outage.FailLocked(cause, start)
 	s.passWaitingLocked(s.HoldLocked)
@@ -162,7 +162,7 @@ func (s *Supervisor) DropObsoleteLocked() {
 // Stop ends the current session. The transport must then refuse further commands.
 func (s *Supervisor) Stop() {
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.mu.UnlockAndRun()
 	s.cancel(ErrClosed)
 }
 
@@ -170,6 +170,6 @@ func (s *Supervisor) Stop() {
 func (s *Supervisor) Wait() {
 	s.tasks.Wait()
 	s.mu.Lock()
-	defer s.mu.Unlock()
+	defer s.mu.UnlockAndRun()
 	s.passWaitingLocked(func(Command) error { return ErrClosed })
 }

@@ -23,21 +23,21 @@ func (n *Node) MayHold(rec *Record) bool { return n.state(rec) != absent }
 
 func (n *Node) state(rec *Record) claimState {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	return n.tracker.claim(rec).state
 }
 
 // Protect stops the releases of earlier locks with the same key and token, until rec ends.
 func (n *Node) Protect(rec *Record) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	n.tracker.register(rec)
 }
 
 // Inherit is like Protect for a lock that has won, and also ends the earlier locks' reservations.
 func (n *Node) Inherit(rec *Record) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	n.tracker.register(rec)
 	for _, earlier := range n.tracker.leftovers[rec.identity()] {
 		earlier.Unreserve()
@@ -66,7 +66,7 @@ func (n *Node) Abandon(rec *Record) { n.update(rec, func(c *claim) { c.ended = t
 // MayHaveReleased reports whether a release of rec has executed, or may have or may still.
 func (n *Node) MayHaveReleased(rec *Record) bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	c := n.tracker.claim(rec)
 	return c.deleted || c.state == releasing
 }
@@ -86,14 +86,14 @@ func (n *Node) Reclaim(rec *Record) { n.update(rec, func(c *claim) { c.reusable 
 
 func (n *Node) update(rec *Record, f func(*claim)) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	n.tracker.update(rec, f)
 }
 
 // Busy reports whether an acquire or a release is in flight or pending, and can still be sent.
 func (n *Node) Busy() bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	n.dropExpiredLocked(time.Now())
 	return n.tracker.unsettled > 0 && !n.transport.StatusLocked().Closed
 }
@@ -101,7 +101,7 @@ func (n *Node) Busy() bool {
 // cleanUp forgets expired keys and retries pending releases. It reports whether work remains.
 func (n *Node) cleanUp() (busy bool) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	now := time.Now()
 	n.dropExpiredLocked(now)
 	n.retryReleasesLocked(now)
@@ -152,7 +152,7 @@ func (n *Node) Drain(ctx context.Context) (clean bool) {
 	n.tracker.draining = true
 	n.tracker.retryAt = time.Time{}
 	n.transport.DropObsoleteLocked()
-	n.mu.Unlock()
+	n.mu.UnlockAndRun()
 	for n.cleanUp() {
 		link.Sleep(ctx, drainInterval, nil)
 		if ctx.Err() != nil {
@@ -175,7 +175,7 @@ func (n *Node) Drain(ctx context.Context) (clean bool) {
 
 func (n *Node) abandoned() []*Record {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	n.dropExpiredLocked(time.Now())
 	return n.tracker.collect((*claim).abandoned)
 }

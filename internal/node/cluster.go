@@ -96,7 +96,7 @@ func (c *command) retryLaterLocked(cause error) {
 	c.retries++
 	time.AfterFunc(backoff, func() {
 		n.mu.Lock()
-		defer n.mu.Unlock()
+		defer n.mu.UnlockAndRun()
 		if c.retries > maxMigrationRetries || n.tracker.overtaken((*Call)(c)) {
 			c.Done(&link.Result{Err: cause})
 			return

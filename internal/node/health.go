@@ -51,7 +51,7 @@ func (h *health) Accept(server *link.Server, exec link.Exec) error {
 // adaptTo selects the commands for an accepted server, and returns its layout.
 func (n *Node) adaptTo(server *link.Server, restarted bool) layout {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	if restarted {
 		n.missedOps = true
 		n.queueRefusal = refusal{}
@@ -122,7 +122,7 @@ func (h *health) Up() {
 	mayLackKeys := wasDown || n.missedOps
 	n.missedOps = false
 	n.tracker.retryAt = time.Time{}
-	n.mu.Unlock()
+	n.mu.UnlockAndRun()
 
 	n.cleanUp()
 	if mayLackKeys {

@@ -15,7 +15,7 @@ import (
 func (n *Node) ForEachMaster(ctx context.Context, f func(redis.UniversalClient) error) error {
 	n.mu.Lock()
 	cluster := n.layout.cluster
-	n.mu.Unlock()
+	n.mu.UnlockAndRun()
 	var visited, masters atomic.Int64
 	err := n.currentTransport().ForEachMaster(ctx, func(master redis.UniversalClient) error {
 		visited.Add(1)

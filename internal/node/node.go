@@ -113,7 +113,7 @@ func (n *Node) Name() string { return n.cfg.Name }
 // possibly before Send returns. Calls for one key execute in the order in which they were sent.
 func (n *Node) Send(calls ...*Call) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun() // writes to the socket if the connection is idle; otherwise the transport does
 	for _, c := range calls {
 		n.sendLocked(c)
 	}
@@ -122,7 +122,7 @@ func (n *Node) Send(calls ...*Call) {
 // Post starts an operation whose result nobody needs.
 func (n *Node) Post(op Op) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	n.postLocked(op)
 }
 
@@ -165,7 +165,7 @@ func (n *Node) transmitLocked(c link.Command, mode link.WriteMode) {
 // Sharded reports whether two keys may be on different servers.
 func (n *Node) Sharded() bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	return n.shardedLocked()
 }
 
@@ -174,7 +174,7 @@ func (n *Node) shardedLocked() bool { return n.layout.cluster || n.mayReadReplic
 // Connected reports whether the node has a connection.
 func (n *Node) Connected() bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	return n.transport.StatusLocked().Connected
 }
 
@@ -189,14 +189,14 @@ func (n *Node) TimeoutError(d time.Duration) error {
 // Answering reports whether the node's server is being connected, or has just been, and replies.
 func (n *Node) Answering() bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	return n.transport.AnsweringLocked()
 }
 
 // ClientClosed reports whether the user has closed the node's client, so that nothing more can be sent.
 func (n *Node) ClientClosed() bool {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	return n.transport.StatusLocked().Closed
 }
 

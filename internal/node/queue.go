@@ -93,7 +93,7 @@ func (n *Node) queueArgs(buf []string, a *advisoryArgs) []string {
 // a write, unless their keys may be on different shards.
 func (n *Node) SendInOrder(first, second *Call) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	if first.Op.key != second.Op.key && n.shardedLocked() {
 		first.Receiver = &sequel{Receiver: first.Receiver, node: n, next: second}
 		n.sendLocked(first)

@@ -26,7 +26,7 @@ func (n *Node) newTransport(cfg link.Config, handler link.Handler) link.Transpor
 // The subscriptions follow when that has accepted its server; see moveWatches.
 func (n *Node) handOver(next link.Transport) {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	retired := next
 	if !n.closed {
 		retired = n.transport
@@ -39,7 +39,7 @@ func (n *Node) handOver(next link.Transport) {
 
 func (n *Node) currentTransport() link.Transport {
 	n.mu.Lock()
-	defer n.mu.Unlock()
+	defer n.mu.UnlockAndRun()
 	return n.transport
 }
 
@@ -47,7 +47,7 @@ func (n *Node) currentTransport() link.Transport {
 func (n *Node) Close() {
 	n.mu.Lock()
 	n.closed = true
-	n.mu.Unlock()
+	n.mu.UnlockAndRun()
 	n.currentTransport().Close()
 	n.retired.Wait()
 }

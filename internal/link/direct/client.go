@@ -39,7 +39,7 @@ func (d *Transport) ForEachMaster(ctx context.Context, f func(redis.UniversalCli
 func (d *Transport) subscriberClient(ctx context.Context) (redis.UniversalClient, error) {
 	d.mu.Lock()
 	current := d.conn
-	d.mu.Unlock()
+	d.mu.UnlockAndRun()
 	if current == nil {
 		return nil, link.ErrStale
 	}
@@ -73,7 +73,7 @@ func (d *Transport) dialClient(
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.UnlockAndRun()
 	if d.ctx.Err() != nil { // Close no longer waits for new tasks
 		return nil, errors.Join(link.ErrClosed, socket.Close(), client.Close())
 	}

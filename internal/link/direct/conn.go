@@ -146,7 +146,7 @@ func (c *conn) flush(timeout time.Duration) {
 func (c *conn) takeBuffered() bool {
 	d := c.transport
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.UnlockAndRun()
 	open := c.ctx.Err() == nil
 	if open && c.replicas.inFlight {
 		return false
@@ -199,7 +199,7 @@ func (c *conn) readReplies(in *bufio.Reader, result *link.Result) error {
 // bytes. It returns an error if the connection must end. result is scratch space.
 func (c *conn) deliver(data []byte, result *link.Result) (rest []byte, fatal error) {
 	c.transport.mu.Lock()
-	defer c.transport.mu.Unlock()
+	defer c.transport.mu.UnlockAndRun()
 	delivered := 0
 	for due := len(c.inFlight); len(data) > 0; {
 		if delivered == due {
@@ -277,7 +277,7 @@ func (c *conn) monitor() {
 func (c *conn) checkProgress() {
 	d := c.transport
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.UnlockAndRun()
 	if len(c.inFlight) == 0 {
 		c.silence.Reset()
 	} else if c.silence.Tick(d.cfg.ReplyTimeout + link.Tick) {
@@ -299,6 +299,6 @@ func (c *conn) drainAndClose() {
 	_, _ = io.Copy(io.Discard, c.Conn)
 	_ = c.Close()
 	c.transport.mu.Lock()
-	defer c.transport.mu.Unlock()
+	defer c.transport.mu.UnlockAndRun()
 	c.transport.lingering--
 }

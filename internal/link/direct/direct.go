@@ -60,7 +60,7 @@ func (d *Transport) SendLocked(c link.Command, mode link.WriteMode) error {
 // query sends a plain command and passes its result to done, with the mutex held.
 func (d *Transport) query(done func(*link.Result), args ...string) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.UnlockAndRun()
 	if err := d.SendLocked(link.Query(args, done), link.Background); err != nil {
 		done(&link.Result{Err: err})
 	}
@@ -130,7 +130,7 @@ func (d *Transport) serve(c *conn) error {
 // attach makes c the current connection and sends the waiting commands on it.
 func (d *Transport) attach(c *conn) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.UnlockAndRun()
 	d.conn = c
 	d.ResumeLocked(d)
 }
@@ -138,7 +138,7 @@ func (d *Transport) attach(c *conn) {
 // detach gives up c. The outcome of the commands in flight on it is unknown.
 func (d *Transport) detach(c *conn, cause error) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
+	defer d.mu.UnlockAndRun()
 	d.conn = nil
 	d.lingering++
 	if len(c.inFlight) > 0 {

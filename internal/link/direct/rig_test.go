@@ -71,7 +71,7 @@ func (cmd *testCommand) Done(r *link.Result) (fits bool) {
 
 func (r *rig) send(c link.Command) error {
 	r.Transport.mu.Lock()
-	defer r.Transport.mu.Unlock()
+	defer r.Transport.mu.UnlockAndRun()
 	return r.SendLocked(c, link.Inline)
 }
 

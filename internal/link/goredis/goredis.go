@@ -166,12 +166,12 @@ func (t *Transport) ForEachMaster(ctx context.Context, f func(redis.UniversalCli
 	done := make(chan error, 1)
 	t.mu.Lock()
 	if t.ctx.Err() != nil { // Close no longer waits for new tasks
-		t.mu.Unlock()
+		t.mu.UnlockAndRun()
 		return link.ErrClosed
 	}
 	isCluster := t.ownsClient || t.current != nil && t.current.server.IsCluster()
 	t.calls.Go(func() { done <- t.forEachMaster(ctx, isCluster, f) })
-	t.mu.Unlock()
+	t.mu.UnlockAndRun()
 	select {
 	case err := <-done:
 		return err
@@ -196,7 +196,7 @@ func (t *Transport) flush() {
 	for start := time.Now(); time.Since(start) < closeWait; link.Sleep(t.ctx, time.Millisecond, nil) {
 		t.mu.Lock()
 		outstanding := len(t.keys)
-		t.mu.Unlock()
+		t.mu.UnlockAndRun()
 		if outstanding == 0 {
 			return
 		}

@@ -61,11 +61,11 @@ func (s *shard) recover(session *session) {
 			s.outage.FailLocked(s.blame(t.cfg.Explain(err)), start)
 			s.requeueLocked()
 		}
-		t.mu.Unlock()
+		t.mu.UnlockAndRun()
 		s.outage.AwaitProbe(session.ctx, start)
 	}
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.mu.UnlockAndRun()
 	s.down = false
 	s.outage.EndLocked()
 	link.TrySend(session.recovered)
@@ -88,7 +88,7 @@ func (s *shard) probeMaster(session *session, probes probes) error {
 	defer cancel()
 	t.mu.Lock()
 	key := s.failedKey
-	t.mu.Unlock()
+	t.mu.UnlockAndRun()
 	r := t.route.Load()
 	if r.addressFor(ctx, key) != s.address {
 		return nil
@@ -151,7 +151,7 @@ func (s *shard) rerouteLocked(key string, why symptom) {
 			t.reloadClient(ctx, key, why)
 		}
 		t.mu.Lock()
-		defer t.mu.Unlock()
+		defer t.mu.UnlockAndRun()
 		s.rerouting = false
 		s.requeueLocked()
 	})

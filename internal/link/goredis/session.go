@@ -42,12 +42,12 @@ func (t *Transport) runSession() (worked bool, err error) {
 	t.mu.Lock()
 	t.current = s
 	t.ResumeLocked(t)
-	t.mu.Unlock()
+	t.mu.UnlockAndRun()
 	t.handler.Up()
 
 	t.serve(s)
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.mu.UnlockAndRun()
 	t.endSessionLocked(s, link.ErrServerChanged)
 	return s.worked, context.Cause(s.ctx)
 }
@@ -77,7 +77,7 @@ func (t *Transport) serve(s *session) {
 
 func (t *Transport) tickShards(s *session) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.mu.UnlockAndRun()
 	for _, shard := range t.shards {
 		if t.current == s {
 			shard.tickLocked()
@@ -117,7 +117,7 @@ func (t *Transport) heartbeat(s *session, subscribed bool) {
 		return
 	}
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.mu.UnlockAndRun()
 	if t.current != s || s.beating {
 		return
 	}

@@ -132,7 +132,7 @@ func (s *shard) work() {
 func (s *shard) finish(pl *pipeline) (needed bool) {
 	t := s.transport
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.mu.UnlockAndRun()
 	if pl == nil {
 		return true
 	}
@@ -158,9 +158,9 @@ func (s *shard) finish(pl *pipeline) (needed bool) {
 func (s *shard) next() *pipeline {
 	t := s.transport
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.mu.UnlockAndRun()
 	if s.busy {
-		t.mu.Unlock()
+		t.mu.UnlockAndRun()
 		runtime.Gosched() // lets concurrent callers add their commands
 		runtime.Gosched() // and those that other shards have just woken, which gains a cluster a tenth
 		t.mu.Lock()
