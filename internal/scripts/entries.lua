@@ -3,22 +3,46 @@
 -- ARGV[1] the prefix of the waiters' channels
 -- ARGV[2] 1 if the channels are sharded, otherwise 0
 --
--- The queue is one sorted set, so that it is never lost in part. Each waiter has two members:
---   its ID         scored by its ticket. A lock and each size of a semaphore have their own span, below the epoch.
---   '~' and its ID scored by the end of its lease, from the epoch on.
--- A reader has a third, '+' and its ID, with reader_score.
--- The member '~' is the end of the newest lease. The key expires with that lease, so its countdown is
--- the queue's clock. The documented ACL does not allow TIME.
+-- The queue is one sorted set, so that it is never lost in part. It has six kinds of member, whose scores
+-- are in the ranges of ranges.lua:
+--
+--   a waiter's ID        its ticket
+--   lease_of(waiter)     the time at which the waiter's lease ends
+--   reader_mark(waiter)  reader_score, if the waiter is a reader
+--   clock                the time at which the newest lease ends. The key expires then, so its countdown
+--                        tells the time. The documented ACL does not allow TIME.
+--   suspect              the time until which waiters may be frozen, because one has let its lease end
+--   moving(permits)      the time until which the waiters for that many permits count as moving, because
+--                        the first has left
 local queue, lease = KEYS[1], 1350
-local span, epoch, reader_score = 1000000000000, 2000000000000000, 3000000000000000
+local clock, suspect = '~', '~!'
 
-local function lease_end(waiter)
-  return score_of(queue, '~' .. waiter) or 0
+local function lease_of(waiter)
+  return '~' .. waiter
+end
+
+local function reader_mark(waiter)
+  return '+' .. waiter
+end
+
+local function moving(permits)
+  return '~>' .. permits
+end
+
+-- time_of returns the time that a member has, or 0 if it is missing.
+local function time_of(member)
+  return score_of(queue, member) or 0
+end
+
+-- count_tickets returns the number of all waiters, which is also the rank of the earliest time.
+local function count_tickets()
+  return redis.call('ZCOUNT', queue, 0, epoch - 1)
 end
 
 local ttl, now = redis.call('PTTL', queue), epoch
-if ttl ~= -2 then
-  now = math.max(lease_end('') - math.min(ttl, lease), epoch) -- the server's clock may have been set back
+local exists = ttl ~= -2
+if exists then
+  now = math.max(time_of(clock) - math.min(ttl, lease), epoch) -- the server's clock may have been set back
 end
 
 -- publish returns the number of subscribers, or an error.

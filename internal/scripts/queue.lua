@@ -12,32 +12,38 @@
 -- Returns, for join: the ticket, the number of waiters ahead, the time until next_expiry, and the
 -- prefix that a client's hook has added to the key. Otherwise, the number of waiters; to a reader, of writers.
 local action, me = ARGV[4], ARGV[5]
-if ttl == -2 and action ~= 'join' then
+if not exists and action ~= 'join' then
   return 0
 end
 local shared = ARGV[3] == 'shared'
 local permits = shared and '0' or ARGV[3]
+-- The tickets of those that wait for the same as this waiter lie between these scores.
 local low = permits * span
 local high = low + span
 
--- remove returns whether the waiter was in the queue.
+-- remove returns whether the waiter was in the queue, where it has a ticket and a lease.
 local function remove(waiter)
-  return redis.call('ZREM', queue, waiter, '~' .. waiter, '+' .. waiter) >= 2
+  return redis.call('ZREM', queue, waiter, lease_of(waiter), reader_mark(waiter)) >= 2
 end
 
--- Remove the waiters whose lease has ended. Others may have frozen with them, so the member '~!' marks
--- the queue as suspect for the length of a lease.
-local swept, expired = false, redis.call('ZCOUNT', queue, epoch, now)
-if expired > 0 then
-  local from = redis.call('ZCOUNT', queue, 0, epoch - 1)
-  for _, member in ipairs(redis.call('ZRANGE', queue, from, from + expired - 1)) do
-    swept = remove(string.sub(member, 2)) or swept
+-- sweep removes the members whose time has passed, with their waiters, and returns whether there was a waiter.
+-- Others may have frozen with it, so the queue is then suspect for the length of a lease.
+local function sweep()
+  local found, expired = false, redis.call('ZCOUNT', queue, epoch, now)
+  if expired > 0 then
+    local from = count_tickets()
+    for _, member in ipairs(redis.call('ZRANGE', queue, from, from + expired - 1)) do
+      -- Every member with a time has the prefix of lease_of, so this also removes those that are no lease.
+      found = remove(string.sub(member, 2)) or found
+    end
   end
-  if swept then
-    redis.call('ZADD', queue, now + lease, '~!')
+  if found then
+    redis.call('ZADD', queue, now + lease, suspect)
   end
+  return found
 end
 
+local swept = sweep()
 local offset = low == 0 and 0 or redis.call('ZCOUNT', queue, 0, low)
 
 -- at returns the waiter with the given number of others ahead of it, and its ticket.
@@ -64,20 +70,20 @@ local function place()
   return rank and rank - offset or nil
 end
 
+local before = place()
+local was_first = before == 0
+
 -- next_expiry returns when to look for frozen waiters: when the first waiter's lease ends, or any lease in a
 -- suspect queue. A queue that moves needs no looking, so the first waiter's departure puts that off by a lease.
 local function next_expiry()
-  if lease_end('!') == 0 then
-    local moved = lease_end('>' .. permits)
-    return moved > 0 and moved or lease_end((at(0)))
+  if time_of(suspect) == 0 then
+    local moved = time_of(moving(permits))
+    return moved > 0 and moved or time_of(lease_of((at(0))))
   end
-  local from = redis.call('ZCOUNT', queue, 0, epoch - 1)
-  return select(2, member_at(queue, from))
+  return select(2, member_at(queue, count_tickets()))
 end
 
-local before = place()
-
-if action == 'join' then
+local function join()
   local ticket, expiry = tonumber(ARGV[6]), now + lease
   if ticket == 0 and before then
     ticket = select(2, at(before))
@@ -91,13 +97,13 @@ if action == 'join' then
     local _, last = at(math.max(redis.call('ZCOUNT', queue, low, high) - 1, 0))
     ticket = (last or 0) + 1
   end
-  redis.call('ZADD', queue, low + ticket, me, now + lease, '~' .. me, now + lease, '~')
+  redis.call('ZADD', queue, low + ticket, me, expiry, lease_of(me), expiry, clock)
   redis.call('PEXPIRE', queue, lease)
   if shared then
-    redis.call('ZADD', queue, reader_score, '+' .. me)
+    redis.call('ZADD', queue, reader_score, reader_mark(me))
   end
   local ahead = place()
-  if ahead > 0 and (before == 0 or swept) then
+  if ahead > 0 and (was_first or swept) then
     wake(0, 'first')
     ahead = place()
   end
@@ -107,15 +113,10 @@ if action == 'join' then
   return {ticket, ahead, expiry - now, string.match(queue, '^(.-)redlock:{') or ''}
 end
 
-if before then
-  remove(me)
-end
-if before == 0 then
-  redis.call('ZADD', queue, now + lease, '~>' .. permits)
-end
-if ARGV[6] == 'readers' then
+-- invite_readers invites the waiters up to the next writer.
+local function invite_readers()
   local rank, waiter = 0, at(0)
-  while waiter and score_of(queue, '+' .. waiter) do
+  while waiter and score_of(queue, reader_mark(waiter)) do
     if notify(waiter, 'readers') then
       rank = rank + 1
     else
@@ -123,18 +124,45 @@ if ARGV[6] == 'readers' then
     end
     waiter = at(rank)
   end
-else
+end
+
+-- invite_each sends one invitation to each of the next waiters.
+local function invite_each()
   for i = 6, #ARGV do
     if not wake(i - 6, ARGV[i]) then
       break
     end
   end
 end
-if action == 'released' or swept or action == 'leave' and before == 0 then
-  wake(0, 'first')
+
+-- depart removes the waiter, and the queue with the last one. It wakes the first waiter if it is told to, or
+-- if the sweep may have made another one first.
+local function depart(wakes)
+  if before then
+    remove(me)
+  end
+  if was_first then
+    redis.call('ZADD', queue, now + lease, moving(permits))
+  end
+  if ARGV[6] == 'readers' then
+    invite_readers()
+  else
+    invite_each()
+  end
+  if wakes or swept then
+    wake(0, 'first')
+  end
+  local waiting = redis.call('ZCOUNT', queue, low, high)
+  if waiting == 0 and count_tickets() == 0 then
+    redis.call('DEL', queue)
+  end
+  return waiting - (shared and redis.call('ZCOUNT', queue, reader_score, reader_score) or 0)
 end
-local waiting = redis.call('ZCOUNT', queue, low, high)
-if waiting == 0 and redis.call('ZCOUNT', queue, 0, epoch - 1) == 0 then
-  redis.call('DEL', queue)
-end
-return waiting - (shared and redis.call('ZCOUNT', queue, reader_score, reader_score) or 0)
+
+local actions = {
+  join = join,
+  leave = function() return depart(was_first) end,
+  acquired = function() return depart(false) end,
+  released = function() return depart(true) end,
+}
+return actions[action]()

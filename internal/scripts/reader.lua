@@ -91,8 +91,8 @@ elseif value and value ~= marker then
 elseif holds and action ~= 'repair' then
   return 2
 elseif action == 'arrive' then
-  -- See entries.lua: a lock's waiters have the scores of the first span, and each reader among them also has reader_score.
-  local queue, span, reader_score = KEYS[#KEYS], 1000000000000, 3000000000000000
+  -- A writer waits if the lock has more tickets than there are marks of readers.
+  local queue = KEYS[#KEYS]
   if redis.call('ZCOUNT', queue, 0, span) > redis.call('ZCOUNT', queue, reader_score, reader_score) then
     return {'\30queue', -1}
   end

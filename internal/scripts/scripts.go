@@ -20,14 +20,14 @@ var (
 	Extend  = read("guard.lua") + read("replica.lua") + read("extend.lua")
 	Look    = read("replica.lua") + read("look.lua")
 	Ping    = read("ping.lua")
-	Queue   = read("scores.lua") + read("entries.lua") + read("queue.lua")
-	Reader  = read("guard.lua") + read("replica.lua") + read("scores.lua") + read("reader.lua")
+	Queue   = read("scores.lua") + read("ranges.lua") + read("entries.lua") + read("queue.lua")
+	Reader  = read("guard.lua") + read("replica.lua") + read("scores.lua") + read("ranges.lua") + read("reader.lua")
 	Release = read("replica.lua") + read("release.lua")
 	Repair  = read("guard.lua") + read("repair.lua")
 	Retire  = read("replica.lua") + read("retire.lua")
 	Set     = read("set.lua")
 	Survey  = read("survey.lua")
-	Waiters = read("scores.lua") + read("entries.lua") + read("waiters.lua")
+	Waiters = read("scores.lua") + read("ranges.lua") + read("entries.lua") + read("waiters.lua")
 )
 
 // All lists the scripts.

@@ -2,9 +2,9 @@
 -- KEYS[1], ARGV[1], ARGV[2] see entries.lua
 -- Returns the number of waiters, and then the IDs of as many as fit into 24 kB.
 local reply, size = {0}, 0
-local entries = redis.call('ZCOUNT', queue, 0, epoch - 1)
+local entries = count_tickets()
 for _, waiter in ipairs(entries > 0 and redis.call('ZRANGE', queue, 0, entries - 1) or {}) do
-  if lease_end(waiter) > now and notify(waiter, 'ping') then
+  if time_of(lease_of(waiter)) > now and notify(waiter, 'ping') then
     reply[1] = reply[1] + 1
     size = size + #waiter + 10
     if size <= 24000 then
