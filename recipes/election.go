@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
@@ -128,7 +127,7 @@ func classify(err error) (fatal, suspect bool) {
 	for _, failure := range failures.WrappedErrors() {
 		if bad, ok := errors.AsType[*redlock.ConfigError](failure); ok {
 			badNodes++
-			if strings.Contains(bad.Field, ".") { // such as nodes[0].password
+			if namesNodeSetting(bad) {
 				badSettings++
 			}
 		}

@@ -68,11 +68,6 @@ func (l *runLock) crashWait(ctx context.Context) time.Duration {
 	return min(longest*3/2, l.period/2)
 }
 
-// ttlError reports whether err means that the manager's settings do not allow a TTL.
-func ttlError(err error) (*redlock.ConfigError, bool) {
-	bad, ok := errors.AsType[*redlock.ConfigError](err)
-	return bad, ok && (bad.Field == "ttl" || bad.Field == "renew_interval")
-}
 
 // isOutage reports whether a call has failed for a reason that may pass, such as a failover.
 func isOutage(err error) bool {
