@@ -19,13 +19,13 @@ import (
 var credentials = regexp.MustCompile(`(://:?)\S*(@)|(password=)[^\s"]+`)
 
 // withoutGoNames replaces the names in errors of the library and of pflag that mean nothing outside Go.
+// TestInput_Rewritten in test/cli provokes each of these errors, and fails if its text changes.
 var withoutGoNames = strings.NewReplacer(
 	"or set KeyPrefix", "or set key_prefix",
 	"or use commas and ParseNodes", "or separate them with commas in one string",
 	"; see redis.ParseURL", "",
 	"got a time.Time", "got a date",
 	"strconv.ParseBool: parsing", "expected true or false, got",
-	"strconv.ParseInt: parsing", "expected an integer, got",
 ).Replace
 
 // logf prints a message on standard error.

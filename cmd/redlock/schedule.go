@@ -132,7 +132,7 @@ func (r *runner) unguardedManager() (m *redlock.Manager, err error) {
 	return m, err
 }
 
-// explain names the flag behind a field of package recipes.
+// explain names the flag behind a field of package recipes. TestInput_Rewritten in test/cli provokes each case.
 func (f *scheduleFlags) explain(err error) error {
 	bad, ok := errors.AsType[*redlock.ConfigError](err)
 	switch {

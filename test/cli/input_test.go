@@ -23,7 +23,6 @@ func TestInput_Usage(t *testing.T) {
 		"run '' -- true":                  "NAME -- COMMAND",
 		"run -w soon job -- true":         "seconds or a duration",
 		"run -E 256 job -- true":          "between 0 and 255",
-		"run --fence=maybe job true":      "expected true or false",
 		"run --ttl 0 job -- true":         "positive",
 		"run --once 1h --id 1 job true":   "cannot be combined",
 		"run --id '' job true":            "must not be empty",
@@ -37,6 +36,31 @@ func TestInput_Usage(t *testing.T) {
 		"doctor --nodes= --nodes=$REDLOCK_NODES": "only once",
 	} {
 		b.run("redlock "+args, 64, message)
+	}
+}
+
+// The command recognizes some errors of the library, the recipes and pflag by their text or field, and
+// rewrites them in its own terms.
+func TestInput_Rewritten(t *testing.T) {
+	b := newBed(t, 1)
+	b.servers[0].Client.HSet(t.Context(), "hash", "a", "b")
+	b.write("date.yaml", "owner: 2026-01-31")
+	b.write("several.yaml", "nodes: a:1;b:2")
+	for _, c := range []struct {
+		args    string
+		status  int
+		message string
+	}{
+		{"hash", 78, "or set key_prefix"},
+		{"--config several.yaml job", 78, "or separate them with commas in one string"},
+		{"--nodes \"$REDLOCK_NODES?pool_size=many\" job", 78, "for this go-redis option\n"},
+		{"--config date.yaml job", 78, "got a date"},
+		{"--fence=maybe job", 64, "expected true or false, got"},
+		{"--once 1ms job", 78, "--once: two thirds"},
+		{"--id 1 --retention 1ms job", 78, "--retention: the run's mark"},
+		{"--every 1h --at 2020-01-01T00:00:00Z job", 78, "--at: "},
+	} {
+		b.run("redlock run "+c.args+" -- true", c.status, c.message)
 	}
 }
 
@@ -57,8 +81,6 @@ func TestInput_InvalidConfig(t *testing.T) {
 		`{"nodes": [[null, 1]]}`:      "missing host",
 		"nodes: [{port: 1}]":          "missing host",
 		"ttl: 010":                    "octal",
-		"owner: 2026-01-31":           "got a date",
-		"nodes: a:1;b:2":              "with commas in one string",
 		"nodes: redis://h:1,h:2,h:3":  "repeat the scheme",
 		"tll: 5s":                     "tll",
 		"ttl: 5s\n---\nttl: 6s":       "one YAML document",
@@ -68,8 +90,6 @@ func TestInput_InvalidConfig(t *testing.T) {
 		b.write("config", text)
 		b.run("redlock run --config config job -- true", 78, message)
 	}
-	b.servers[0].Client.HSet(t.Context(), "hash", "a", "b")
-	b.run("redlock run hash true", 78, "set key_prefix")
 	b.run("redlock run --config missing job -- true", 78, "no such file")
 	b.run("redlock run --nodes '' job -- true", 78, "nodes")
 	b.run("redlock run --nodes redis://:1 job -- true", 78, "missing host")
