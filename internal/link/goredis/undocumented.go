@@ -11,13 +11,29 @@ import (
 	"github.com/redlock-go/redlock/internal/link"
 )
 
-// This file has all that the transport needs from go-redis beyond its documented API. Each item protects
-// mutual exclusion, and has a test in undocumented_test.go that fails if go-redis changes.
+// This comment lists all that the library needs from go-redis beyond its documented API. Each item has a
+// test in undocumented_test.go that fails if go-redis changes.
+//
+// Mutual exclusion depends on the first three, whose code is in this file:
 //
 //  1. A client from NewFailoverClient has the address "FailoverClient", and its Dialer looks up the master
-//     and closes the connections to any other. See isFailoverClient and queryMaster.
+//     and closes the pooled connections to any other. See isFailoverClient and queryMaster.
 //  2. WithTimeout copies the options, and a subscription runs their OnConnect. See execAside.
 //  3. A command's Args is called when it is written, and its SetErr when its reply is read. See onceCmd.
+//
+// Recovery depends on the others:
+//
+//  4. For a slot without a working master, MasterForKey fails or returns a random master. See masterFor in route.go.
+//  5. ForEachMaster reloads the slot map before it returns. See reloadSlots in route.go.
+//  6. Pipelines have a pool of their own, unless PipelinePoolSize is negative, and a client from WithTimeout
+//     shares it. See capacity in route.go, and idle and within in pool.go.
+//  7. The pool discards a connection that times out, is closed or gets READONLY, and keeps one that gets
+//     another error. See sweep in pool.go.
+//  8. After several failed dials, the pool repeats their error for a while without dialing. See restore in pool.go.
+//  9. A timeout of -2 is stored as -1. See SetsNoDeadlines in ../subscriber.go.
+//  10. PubSub.ReceiveTimeout waits forever with a timeout of 0, whatever the client's ReadTimeout, and may panic
+//     on a malformed message. See noTimeout and receiveWithin in ../subscriber.go.
+//  11. The error for a reply that is not RESP has a certain text. See knownFaults in ../fault.go.
 
 func isFailoverClient(client *redis.Client) bool { return client.Options().Addr == "FailoverClient" }
 

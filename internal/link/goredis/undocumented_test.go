@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -167,12 +168,7 @@ func TestUndocumented_StaleError(t *testing.T) {
 			cluster := network.StartCluster(t, 2)
 			source := cluster.Owner("{a}")
 			target := cluster.AddShard()
-			client := redis.NewClusterClient(&redis.ClusterOptions{
-				Addrs: []string{source.Master().Address()}, Dialer: network.DialContext, Protocol: 2,
-				MaintNotificationsConfig: noNotifications,
-			})
-			defer faketime.Sleep(10 * time.Second) // go-redis does not wait for its reloads
-			defer client.Close()
+			client := newClusterRoute(t, network, cluster).client
 			mustPipeline(t, client, "SET", "{a}warm", "1")
 			cluster.Migrate("{a}", target).Finish()
 			target.Master().OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -192,4 +188,152 @@ func TestUndocumented_StaleError(t *testing.T) {
 			require.Equal(t, "hasStaleErr", second.hasStaleErr(), lost)
 		})
 	}
+}
+
+// newClusterRoute returns the route of a client that knows the slot map, and is closed with the test.
+func newClusterRoute(t *testing.T, network *fakeredis.Net, cluster *fakeredis.Cluster) *route {
+	client := redis.NewClusterClient(&redis.ClusterOptions{
+		Addrs: []string{cluster.Shards()[0].Master().Address()}, Dialer: network.DialContext, Protocol: 2,
+		MaintNotificationsConfig: noNotifications,
+	})
+	t.Cleanup(func() {
+		_ = client.Close()
+		faketime.Sleep(10 * time.Second) // go-redis does not wait for its reloads
+	})
+	r := newRoute(client, client)
+	require.NoError(t, r.loadSlots(t.Context()))
+	return r
+}
+
+// The slot map is current when reloadSlots returns, and a failed master leaves a gap that findGaps notices.
+func TestUndocumented_SlotMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		cluster := network.StartCluster(t, 3)
+		r := newClusterRoute(t, network, cluster)
+		shard := cluster.Owner("a")
+		shard.Failover()
+		r.reloadSlots(t.Context())
+		require.Equal(t, "the master after a failover", r.addressFor(t.Context(), "a"), shard.Master().Address())
+
+		shard.MarkFailed()
+		r.reloadSlots(t.Context())
+		for range 10 {
+			r.findGaps(t.Context())
+		}
+		require.Equal(t, "the master of a failed shard", r.addressFor(t.Context(), "a"), "")
+	})
+}
+
+// idle and capacity describe the pool that pipelines use, also on a client from within.
+func TestUndocumented_PipelinePool(t *testing.T) {
+	for size, capacity := range map[int]int{0: 3 + redis.DefaultPipelinePoolSize, -1: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			network := fakeredis.NewNet()
+			network.Start(t, address)
+			client := newClient(t, network, redis.Options{PoolSize: 3, PipelinePoolSize: size})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			mustPipeline(t, within(ctx, client), "PING")
+			require.Equal(t, "idle connections", pool{client: client}.idle(), 1)
+			require.Equal(t, "pipelines have their own pool", client.PoolStats().PipelineStats != nil, size == 0)
+			require.Equal(t, "capacity", newRoute(client, client).capacity(), capacity)
+		})
+	}
+}
+
+// A probe makes the pool discard a bad connection, and no other.
+func TestUndocumented_Discard(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault func(*fakeredis.Node)
+		idle  int
+	}{
+		"healthy": {func(*fakeredis.Node) {}, 1},
+		"silent":  {(*fakeredis.Node).DropConnections, 0},
+		"closed":  {(*fakeredis.Node).KillClients, 0},
+		"demoted": {(*fakeredis.Node).Demote, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			network := fakeredis.NewNet()
+			server := network.Start(t, address)
+			conns := pool{newClient(t, network, redis.Options{}), new(sync.WaitGroup), "a"}
+			mustPipeline(t, conns.client, "PING")
+			c.fault(server)
+			_ = conns.probe(t.Context(), 1, time.Second, conns.masterProbe())
+			require.Equal(t, "idle connections after a probe of a "+name+" one", conns.idle(), c.idle)
+		})
+	}
+}
+
+// After many failed dials, a client fails for a while although its server is back, and then recovers by itself.
+func TestUndocumented_RepeatedDialError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		server := network.Start(t, address)
+		client := newClient(t, network, redis.Options{})
+		ping := func() error {
+			_, err := execOnce(t.Context(), client, [][]string{{"PING"}})
+			return err
+		}
+		server.Kill()
+		for range 2 * redis.DefaultPipelinePoolSize {
+			require.Equal(t, "the error of a stopped server is a dial error", link.IsDialError(ping()), true)
+		}
+		synctest.Wait()
+		server.Start()
+		require.Equal(t, "the error just after the start is a dial error", link.IsDialError(ping()), true)
+		faketime.Advance(time.Second)
+		require.NoError(t, ping())
+	})
+}
+
+// A client that sets no deadlines is told from one whose deadlines are infinite.
+func TestUndocumented_NoDeadlines(t *testing.T) {
+	for timeout, want := range map[time.Duration]bool{-2: true, -1: false, 0: false} {
+		client := newClient(t, fakeredis.NewNet(), redis.Options{ReadTimeout: timeout})
+		require.Equal(t, fmt.Sprintf("SetsNoDeadlines for %d", timeout), link.SetsNoDeadlines(client), want)
+	}
+}
+
+// A subscriber keeps its connection through silence that exceeds the client's ReadTimeout, and replaces it
+// after a malformed message.
+func TestUndocumented_Subscription(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		server := network.Start(t, address)
+		client := newClient(t, network, redis.Options{ReadTimeout: 100 * time.Millisecond})
+		ctx, cancel := context.WithCancel(t.Context())
+		subscriber := link.NewSubscriber(ctx, new(atomic.Bool), func(context.Context) (redis.UniversalClient, error) {
+			return client, nil
+		})
+		defer subscriber.Wait()
+		defer cancel()
+		var established atomic.Int32
+		subscriber.Subscribe(map[string]link.Notify{"a": func(string, bool) { established.Add(1) }})
+		faketime.Advance(time.Minute)
+		require.Equal(t, "subscriptions after silence", established.Load(), 1)
+
+		var sent atomic.Bool
+		server.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			if c.Name == "PING" && !sent.Swap(true) {
+				a.Reply = "*1\r\n:1\r\n"
+			}
+			return a
+		})
+		faketime.Advance(time.Minute)
+		require.Equal(t, "subscriptions after a malformed message", established.Load(), 2)
+	})
+}
+
+// A server that speaks another protocol is reported as misconfigured.
+func TestUndocumented_NotRedis(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		network.Start(t, address).OnCommand(func(fakeredis.Command) fakeredis.Action {
+			return fakeredis.Action{Reply: "HTTP/1.1 400 Bad Request\r\n"}
+		})
+		_, err := execOnce(t.Context(), newClient(t, network, redis.Options{}), [][]string{{"PING"}})
+		fault := require.ErrorAs[*link.Fault](t, new(link.Config).Explain(err))
+		require.Equal(t, "the fault is about the protocol", strings.HasPrefix(fault.Problem, "is not a Redis server"), true)
+	})
 }
