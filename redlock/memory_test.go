@@ -63,9 +63,9 @@ func heapInUse() int {
 	return int(stats.HeapAlloc)
 }
 
-// An acquire and its release on five nodes take at most 16 allocations.
+// An acquire and its release on five nodes take at most 25 allocations.
 func TestMemory_Allocations(t *testing.T) {
-	const limit = 16
+	const limit = 25
 	listener, err := net.Listen("tcp", "127.0.0.1:0") // the deadlines of a net.Pipe allocate
 	require.NoError(t, err)
 	defer listener.Close()

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/vote"
 )
@@ -37,7 +39,7 @@ func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
 	l := a.newLock(start)
 
 	// Step 2: send SET NX to every node, with the same key and token.
-	a.last = a.m.quorum.Send(a.acquireOp(l))
+	a.last = a.m.fanOut(a.acquireOp(l))
 
 	// Steps 3 and 4: count a majority within the validity, which has been running since start.
 	err := a.awaitMajority(ctx, l, start)
@@ -103,6 +105,28 @@ func (a *acquisition) acquireOp(l *Lock) node.Op {
 // usesScript reports whether the next attempt needs more than SET NX can do.
 func (a *acquisition) usesScript() bool {
 	return a.readHolder || a.opts.fence || a.opts.token != "" || a.m.cfg.RestartGuard > 0
+}
+
+// fanOut sends an acquire to all nodes in parallel. It waits for the sends but not for the replies, so that
+// whatever follows, such as a release, reaches each node after the acquire.
+func (m *Manager) fanOut(op node.Op) *vote.Round {
+	// Only a lone attempt writes to the sockets itself. Beside others, a send joins the transport's next
+	// write, and a goroutine for that would cost a seventh of the throughput.
+	if m.quorum.NewCalls.InFlight() > 1 || len(m.quorum.Nodes) == 1 {
+		return m.quorum.Send(op)
+	}
+	r := m.quorum.NewRound()
+	r.Op = op
+	var sends errgroup.Group
+	for i := 1; i < len(m.quorum.Nodes); i++ {
+		sends.Go(func() error {
+			r.SendTo(i, &r.Op)
+			return nil // a node's failure is its vote
+		})
+	}
+	r.SendTo(0, &r.Op) // this goroutine would otherwise only wait
+	_ = sends.Wait()
+	return r
 }
 
 // awaitMajority returns nil if a majority grants the lock before its validity ends.

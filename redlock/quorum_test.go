@@ -1,8 +1,10 @@
 package redlock_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -123,4 +125,39 @@ func TestRound_DecidingVote(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A slowWriter is a connection on which it takes a millisecond to write a SET.
+type slowWriter struct{ net.Conn }
+
+func (c slowWriter) Write(data []byte) (int, error) {
+	if bytes.Contains(data, []byte("\r\nSET\r\n")) {
+		faketime.Sleep(time.Millisecond)
+	}
+	return c.Conn.Write(data)
+}
+
+// A lone attempt writes to all nodes in parallel.
+func TestQuorum_ParallelSends(t *testing.T) {
+	t.Parallel()
+	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
+		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := r.net.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return slowWriter{conn}, nil
+		}
+		var cfg redlock.Config
+		for i := range r.nodes {
+			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeHost(i), Dialer: dial})
+		}
+		m := r.newManager(cfg)
+		r.setRoundTrip(rtt)
+		require.NoError(t, m.Ping(t.Context()))
+		require.NoError(t, m.Ping(t.Context())) // a single reply leaves the connections idle
+		start := time.Now()
+		r.mustLock(m, "a")
+		require.Equal(t, "elapsed time", time.Since(start), time.Millisecond+rtt)
+	})
 }

@@ -27,3 +27,6 @@ func (l Limiter) Enter(ctx context.Context) error {
 
 // Leave ends a round that has entered.
 func (l Limiter) Leave() { <-l }
+
+// InFlight returns the number of rounds that have entered and not left.
+func (l Limiter) InFlight() int { return len(l) }

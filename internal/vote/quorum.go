@@ -44,7 +44,7 @@ func NewQuorum(ctx context.Context, nodes []*node.Node, reconnectTimeout time.Du
 	}
 }
 
-// Send fans an operation out to all nodes. It does not block, and so needs no goroutines.
+// Send sends an operation to one node after the other. It does not wait for replies.
 func (q *Quorum) Send(op node.Op) *Round { return q.SendWithHandoff(op, nil) }
 
 // SendWithHandoff is like Send for a release. The handoff, which may be nil, follows it on each node.
