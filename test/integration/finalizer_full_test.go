@@ -26,7 +26,7 @@ func (s *sockets) footprint() footprint {
 
 // Managers that are dropped without Close release their goroutines, connections and memory. The
 // test counts those of the process, and so is not parallel.
-func TestDrop_Footprint(t *testing.T) {
+func TestFinalizer_Footprint(t *testing.T) {
 	const poolSize = 2
 	var s sockets
 	sentinels := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Masters: []string{sentinelMaster}})

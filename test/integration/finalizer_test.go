@@ -71,7 +71,7 @@ func usePerRequest(t *testing.T, n int, node redlock.Node, done func(*redlock.Ma
 }
 
 // Requests that contend, each with a manager of its own, need no garbage collection to close their connections.
-func TestDrop_Contention(t *testing.T) {
+func TestFinalizer_Contention(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: servers.Start(t, servers.Installed, servers.Options{}).Addr})
 	node := borrow(t, client)
@@ -101,7 +101,7 @@ func TestDrop_Contention(t *testing.T) {
 }
 
 // A restart guard does not make a new manager send a script.
-func TestDrop_Guard(t *testing.T) {
+func TestFinalizer_Guard(t *testing.T) {
 	t.Parallel()
 	var s sockets
 	node := parse(t, servers.Start(t, servers.Installed, servers.Options{}).Addr)
@@ -121,7 +121,7 @@ func TestDrop_Guard(t *testing.T) {
 }
 
 // The managers on a failover client share its queries of the Sentinels, each of which dials the master.
-func TestDrop_FailoverClient(t *testing.T) {
+func TestFinalizer_FailoverClient(t *testing.T) {
 	t.Parallel()
 	sentinels := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Masters: []string{sentinelMaster}})
 	var dials atomic.Int64
