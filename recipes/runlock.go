@@ -68,7 +68,6 @@ func (l *runLock) crashWait(ctx context.Context) time.Duration {
 	return min(longest*3/2, l.period/2)
 }
 
-
 // isOutage reports whether a call has failed for a reason that may pass, such as a failover.
 func isOutage(err error) bool {
 	fatal, _ := classify(err)

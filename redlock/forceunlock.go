@@ -36,7 +36,9 @@ func (m *Manager) ForceUnlock(ctx context.Context, resource string) error {
 
 // deleteTokens releases key for every token in keys, and reports whether a node deleted it. Each
 // release goes to all nodes, because one that did not reply to the read may have the token too.
-func (m *Manager) deleteTokens(ctx context.Context, key string, keys vote.Votes, failures *vote.FailureSet) (deleted bool) {
+func (m *Manager) deleteTokens(
+	ctx context.Context, key string, keys vote.Votes, failures *vote.FailureSet,
+) (deleted bool) {
 	timeout := m.cfg.timeouts(m.cfg.TTL)
 	if !keys.Tally().MajorityReplied() { // the read has already waited for them
 		timeout = timeout.AtMost(timeout.Straggler)

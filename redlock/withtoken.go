@@ -165,7 +165,8 @@ func (c *chosenToken) locateKeys(ctx context.Context) {
 // verifyRelease checks the nodes whose reply to a release was lost, and returns the corrected votes.
 func (c *chosenToken) verifyRelease(ctx context.Context, release *vote.Round) *vote.Round {
 	m, l := c.m, c.lock
-	checks := m.quorum.Run(ctx, m.quorum.HolderCalls, node.Check(l.record), m.cfg.timeouts(l.lease.ttl), vote.Tally.Complete)
+	timeout := m.cfg.timeouts(l.lease.ttl)
+	checks := m.quorum.Run(ctx, m.quorum.HolderCalls, node.Check(l.record), timeout, vote.Tally.Complete)
 	stillThere := checks.Votes()
 	corrected := m.quorum.NewRound()
 	for i, result := range release.Votes() {
