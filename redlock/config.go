@@ -13,7 +13,6 @@ import (
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/settings"
-	"github.com/redlock-go/redlock/internal/vote"
 )
 
 const (
@@ -171,11 +170,6 @@ func (c *Config) usableTTL(ttl time.Duration) (time.Duration, error) {
 			drift(ttl, c.DriftFactor), c.Margin, ttl)
 	}
 	return ttl, nil
-}
-
-// timeouts returns the timeouts of a round for a lock with the given TTL.
-func (c *Config) timeouts(ttl time.Duration) vote.Timeouts {
-	return vote.TimeoutsFor(ttl, c.NodeTimeout)
 }
 
 // longestInterval returns the longest renewal interval that leaves time to retry a failed renewal.

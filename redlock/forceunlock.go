@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -95,10 +94,7 @@ func (m *Manager) dropReaders(ctx context.Context, key string, timeout vote.Time
 	m.quorum.Send(node.DropReaders(key)).Wait(ctx, timeout, vote.Tally.Complete)
 }
 
-const (
-	scanPingTimeout  = 2 * time.Second // for a node to reply before it is scanned
-	maxParallelForce = 32              // resources that ForceUnlockAll releases at a time
-)
+const maxParallelForce = 32 // resources that ForceUnlockAll releases at a time
 
 // ForceUnlockAll calls [Manager.ForceUnlock] for every resource whose name starts with prefix, and
 // returns how many it removed from at least one node. It finds them with SCAN.

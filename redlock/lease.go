@@ -202,12 +202,3 @@ func (m *Manager) age(l *Lock, t time.Time) time.Duration {
 func (m *Manager) atMaxHold(l *Lock) bool {
 	return !l.record.NoExpiry && m.age(l, l.Until()) >= l.lease.maxHold
 }
-
-// timeoutsFor returns the timeouts for ttl, limited to the remaining validity of l. Half of that
-// is kept for repairing the lock if the nodes that would decide the round stay silent.
-func (m *Manager) timeoutsFor(l *Lock, ttl time.Duration) vote.Timeouts {
-	left, _ := l.lease.remaining()
-	t := m.cfg.timeouts(ttl).AtMost(left)
-	t.Deciding = min(t.Deciding, left/2)
-	return t
-}

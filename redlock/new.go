@@ -92,8 +92,6 @@ func WithLogger(logger *slog.Logger) Option { return optionFunc(func(m *Manager)
 // WithHooks sets the functions that the manager calls on events.
 func WithHooks(hooks Hooks) Option { return optionFunc(func(m *Manager) { m.hooks = hooks }) }
 
-const defaultConnectTimeout = 2 * time.Second
-
 // newNodes creates the configured nodes and connects their events to the manager. The nodes do not
 // keep it alive.
 func (m *Manager) newNodes() (nodes []*node.Node) {
@@ -107,8 +105,8 @@ func (m *Manager) newNodes() (nodes []*node.Node) {
 			KeyPrefix:      m.cfg.KeyPrefix,
 			RestartGuard:   wholeMilliseconds(m.cfg.RestartGuard),
 			ReplicaTimeout: m.cfg.replicaTimeout(),
-			ReplyTimeout:   max(time.Second, 4*m.cfg.NodeTimeout),
-			LookupWait:     min(m.cfg.timeouts(m.cfg.TTL).Majority/2, vote.MaxStragglerWait),
+			ReplyTimeout:   m.cfg.replyTimeout(),
+			LookupWait:     m.cfg.lookupWait(),
 			Registry:       registry,
 			Alone:          len(m.cfg.Nodes) == 1,
 			Log: func(level slog.Level, msg string, args ...any) {
@@ -148,18 +146,6 @@ func (m *Manager) watchful(n Node) func() bool {
 	return nil
 }
 
-// reconnectTimeout returns how long a call waits for new connections. An explicit NodeTimeout bounds
-// the whole round, and so leaves no time for that.
-func (c *Config) reconnectTimeout() (longest time.Duration) {
-	if c.NodeTimeout > 0 {
-		return 0
-	}
-	for _, n := range c.Nodes {
-		longest = max(longest, cmp.Or(n.ConnectTimeout, defaultConnectTimeout))
-	}
-	return longest
-}
-
 func (m *Manager) logNode(name string, level slog.Level, msg string, args []any) {
 	args = append([]any{"node", name}, args...)
 	for i, arg := range args {
@@ -178,12 +164,4 @@ func (m *Manager) reportNode(e NodeEvent) {
 	if hook != nil {
 		m.events.Add(func() { hook(e) })
 	}
-}
-
-const maxReplicaWait = 500 * time.Millisecond
-
-// replicaTimeout returns the timeout of WAIT. A write may have to wait for the previous WAIT and
-// for its own, and its caller should still learn the cause before it times out.
-func (c *Config) replicaTimeout() time.Duration {
-	return cmp.Or(c.NodeTimeout*3/4, min(c.timeouts(c.TTL).Majority*3/8, maxReplicaWait))
 }

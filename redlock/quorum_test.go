@@ -66,30 +66,6 @@ func TestQuorum_FailedMajority(t *testing.T) {
 	})
 }
 
-// Without a majority, every call fails within the majority wait plus ConnectTimeout.
-func TestQuorum_DefaultTimeout(t *testing.T) {
-	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
-		lock := r.mustLock(r.Manager, "a")
-		each(r.nodes[:2], (*fakeredis.Node).Pause)
-		start := time.Now()
-		require.ErrorIs(t, call(r, lock), redlock.ErrNoQuorum)
-		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
-	})
-}
-
-// An explicit NodeTimeout bounds the whole round, including connecting.
-func TestQuorum_NodeTimeout(t *testing.T) {
-	t.Parallel()
-	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
-		r.setRoundTrip(200 * time.Millisecond)
-		start := time.Now()
-		_, err := r.TryLock(t.Context(), "a")
-		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.Equal(t, "elapsed time", time.Since(start), shortTimeout.NodeTimeout)
-	})
-}
-
 // Every call waits for a slow node whose vote decides it, and dials one that has just returned.
 func TestRound_DecidingVote(t *testing.T) {
 	t.Parallel()

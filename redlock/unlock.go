@@ -149,10 +149,3 @@ func (m *Manager) unlist(l *Lock) {
 		m.waiters.Ended(l.record.Key, l.turn)
 	}
 }
-
-// releaseTimeouts returns the timeouts for releasing l.
-func (m *Manager) releaseTimeouts(l *Lock) vote.Timeouts {
-	t := m.cfg.timeouts(l.lease.ttl)
-	t.OutlastCancel = true
-	return t
-}

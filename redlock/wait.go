@@ -17,14 +17,6 @@ import (
 
 // Package wait decides when a caller makes an attempt. This file connects it to the algorithm.
 
-const (
-	// maxOutageTime is how long attempts without a quorum may take before Lock gives up, however few they are.
-	maxOutageTime = 2 * time.Second
-
-	// maxAdvisoryWait limits the wait for replies that no lock depends on.
-	maxAdvisoryWait = time.Second
-)
-
 func (m *Manager) newRoom() *wait.Room {
 	cfg := wait.Config{
 		Queues:        m.queues,
@@ -35,10 +27,6 @@ func (m *Manager) newRoom() *wait.Room {
 		cfg.MaxOutageTime = maxOutageTime
 	}
 	return wait.NewRoom(m.ctx, cfg)
-}
-
-func (m *Manager) advisoryTimeouts() vote.Timeouts {
-	return m.cfg.timeouts(m.cfg.TTL).AtMost(maxAdvisoryWait)
 }
 
 func (o *lockOptions) queue() queue.ID {
