@@ -91,20 +91,15 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 func (a *acquisition) acquireOp(l *Lock) node.Op {
 	switch {
 	case a.opts.shared && a.hasTurn:
-		return node.AcquireOrRead(l.record, a.opts.ttl)
+		return node.AcquireByScript(l.record, a.opts.ttl)
 	case a.opts.shared:
-		return node.Arrive(node.AcquireOrRead(l.record, a.opts.ttl))
+		return node.Arrive(node.AcquireByScript(l.record, a.opts.ttl))
 	case a.opts.fence:
 		return node.AcquireFenced(l.record, a.opts.ttl)
-	case a.usesScript():
-		return node.AcquireOrRead(l.record, a.opts.ttl)
+	case a.readTTL, a.opts.token != "", a.m.cfg.RestartGuard > 0:
+		return node.AcquireByScript(l.record, a.opts.ttl)
 	}
 	return node.Acquire(l.record, a.opts.ttl)
-}
-
-// usesScript reports whether the next attempt needs more than SET NX can do.
-func (a *acquisition) usesScript() bool {
-	return a.readHolder || a.opts.fence || a.opts.token != "" || a.m.cfg.RestartGuard > 0
 }
 
 // fanOut sends an acquire to all nodes in parallel. It waits for the sends but not for the replies, so that

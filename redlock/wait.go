@@ -116,7 +116,7 @@ func (l exclusiveLock) HeldHere() bool {
 }
 
 func (l exclusiveLock) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
-	l.a.readHolder = attempt.ReadTTL
+	l.a.readTTL = attempt.ReadTTL
 	return l.a.tryKey(ctx, attempt.Turn)
 }
 

@@ -102,15 +102,15 @@ func milliseconds(d time.Duration) string { return strconv.FormatInt(d.Milliseco
 // the existing key, possibly without its TTL. It must not be used with a restart guard.
 func Acquire(rec *Record, ttl time.Duration) Op { return recordOp(opSet, rec, milliseconds(ttl)) }
 
-// AcquireOrRead is like Acquire, but checks the restart guard, and a No includes the TTL.
-func AcquireOrRead(rec *Record, ttl time.Duration) Op {
+// AcquireByScript is like Acquire, but checks the restart guard, and a No includes the TTL.
+func AcquireByScript(rec *Record, ttl time.Duration) Op {
 	return recordOp(opAcquire, rec, milliseconds(ttl))
 }
 
-// AcquireFenced is like AcquireOrRead, and a Yes carries a fencing token that exceeds all that the
+// AcquireFenced is like AcquireByScript, and a Yes carries a fencing token that exceeds all that the
 // node has issued for the key. The current time is proposed, so that the nodes usually agree.
 func AcquireFenced(rec *Record, ttl time.Duration) Op {
-	op := AcquireOrRead(rec, ttl)
+	op := AcquireByScript(rec, ttl)
 	op.fence = uint64(time.Now().UnixMicro())
 	return op
 }
