@@ -21,11 +21,11 @@ type acquisition struct {
 	start time.Time
 
 	// These describe the next attempt.
-	key     string // of the resource, or of one of its permits
-	readTTL bool   // it also reads the holder's TTL
-	patient bool   // it waits for a slow node that would decide it
-	hasTurn bool   // it is that of a reader which has waited, and so goes ahead of waiting writers
-	turn    *wait.Turn
+	key           string // of the resource, or of one of its permits
+	readTTL       bool   // it also reads the holder's TTL
+	patient       bool   // it waits for a slow node that would decide it
+	passesWriters bool   // it is that of a reader which has waited, and so goes ahead of waiting writers
+	turn          *wait.Turn
 
 	lock    *Lock       // the result of the wait
 	last    *vote.Round // the acquire round of the last attempt

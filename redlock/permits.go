@@ -115,9 +115,9 @@ func (p *permitPool) leave(spare []int) {
 
 func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	q := p.a.m.quorum
-	room := p.a.m.newSurveys
+	limiter := p.a.m.newSurveys
 	if p.attempt.First {
-		room = p.a.m.waiterSurveys
+		limiter = p.a.m.waiterSurveys
 	}
 	if p.attempt.First && q.Any((*node.Node).Sharded) {
 		q.Sleep(p.ctx, time.Duration(len(candidates))*shardedSurveyPace, nil)
@@ -127,13 +127,13 @@ func (p *permitPool) Survey(candidates []int) (free, unknown []int) {
 	case p.a.m.interrupted(p.ctx):
 		return nil, nil
 	case p.attempt.First || p.attempt.Last:
-		if room.Acquire(p.ctx, size) != nil {
+		if limiter.Acquire(p.ctx, size) != nil {
 			return nil, nil
 		}
-	case !room.TryAcquire(size): // in a burst, it joins the queue, where the first waiter surveys for all
+	case !limiter.TryAcquire(size): // in a burst, it joins the queue, where the first waiter surveys for all
 		return nil, nil
 	}
-	defer room.Release(size)
+	defer limiter.Release(size)
 	keys := make([]string, len(candidates))
 	for i, permit := range candidates {
 		keys[i] = permits.Key(p.a.opts.key, permit)

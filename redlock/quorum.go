@@ -25,11 +25,11 @@ import (
 
 // attempt tries once to acquire the lock.
 func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
-	room := a.m.quorum.NewCalls
-	if err := room.Enter(ctx); err != nil {
+	limiter := a.m.quorum.NewCalls
+	if err := limiter.Enter(ctx); err != nil {
 		return nil, err
 	}
-	defer room.Leave()
+	defer limiter.Leave()
 	if a.m.ctx.Err() != nil {
 		return nil, ErrClosed
 	}
@@ -90,7 +90,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 // acquireOp returns SET NX PX, or a script that does the same and whatever else the options need.
 func (a *acquisition) acquireOp(l *Lock) node.Op {
 	switch {
-	case a.opts.shared && a.hasTurn:
+	case a.opts.shared && a.passesWriters:
 		return node.AcquireByScript(l.record, a.opts.ttl)
 	case a.opts.shared:
 		return node.Arrive(node.AcquireByScript(l.record, a.opts.ttl))
@@ -126,16 +126,16 @@ func (m *Manager) fanOut(op node.Op) *vote.Round {
 
 // awaitMajority returns nil if a majority grants the lock before its validity ends.
 func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Time) error {
-	until := vote.Tally.Decided
+	condition := vote.Tally.Decided
 	// A caller-chosen token can be released, and an expiry removed, only where the grant is known.
 	if a.opts.token != "" || a.opts.noExpiry {
-		until = vote.Tally.Complete
+		condition = vote.Tally.Complete
 	}
 	timeout := a.m.cfg.timeouts(a.opts.ttl).AtMost(l.Until().Sub(start))
 	if !a.patient {
 		timeout.Deciding = 0
 	}
-	t := a.last.Wait(ctx, timeout, until)
+	t := a.last.Wait(ctx, timeout, condition)
 	if !t.Won() && !t.Complete() && isSplitVote(a.last.Votes()) {
 		// The votes that are about to arrive show whether there is a holder or a split vote.
 		roundTrip := max(time.Since(start), vote.MinRoundTrip)

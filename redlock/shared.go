@@ -48,7 +48,7 @@ func (sharedLock) HeldHere() bool { return false }
 
 func (l sharedLock) Try(ctx context.Context, attempt wait.Attempt) wait.Outcome {
 	invited := attempt.Invitation != ""
-	l.a.hasTurn = attempt.First || invited
+	l.a.passesWriters = attempt.First || invited
 	outcome := l.a.tryKey(ctx, nil)
 	if outcome.Verdict == wait.Acquired && !invited && attempt.Leave != nil {
 		attempt.Leave(node.InviteReaders)

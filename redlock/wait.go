@@ -171,14 +171,14 @@ func hasForeignToken(r *node.Result) bool {
 
 // explainWait returns the error for a wait that has not acquired. ctx is the caller's context.
 func (a *acquisition) explainWait(ctx context.Context, result wait.Result) error {
-	shared, voted := errors.AsType[*QuorumError](result.Err)
+	lastFailure, voted := errors.AsType[*QuorumError](result.Err)
 	heldHere := result.Stopped && a.m.held.valid(a.opts.key) != nil
 	var taken error
 	switch {
-	case heldHere && a.opts.permits == 0 && (!voted || errors.Is(shared, ErrTaken)):
+	case heldHere && a.opts.permits == 0 && (!voted || errors.Is(lastFailure, ErrTaken)):
 		taken = fmt.Errorf("%w by this manager", ErrTaken)
 	case voted:
-		failure := *shared // other callers may have it too
+		failure := *lastFailure // other callers may have it too
 		failure.ctxErr = ctx.Err()
 		return &failure
 	case result.Err != nil:

@@ -64,12 +64,12 @@ func (q *Quorum) SendWithHandoff(op node.Op, handoff *queue.Departure) *Round {
 
 // Run sends an idempotent operation when there is room, and waits until the condition holds. If the
 // connections fail, it retries once.
-func (q *Quorum) Run(ctx context.Context, room Limiter, op node.Op, t Timeouts, until func(Tally) bool) *Round {
+func (q *Quorum) Run(ctx context.Context, limiter Limiter, op node.Op, t Timeouts, until func(Tally) bool) *Round {
 	return RetryOnce(ctx, func() *Round {
-		if room.Enter(ctx) != nil {
+		if limiter.Enter(ctx) != nil {
 			return q.NewRound()
 		}
-		defer room.Leave()
+		defer limiter.Leave()
 		r := q.Send(op)
 		r.Wait(ctx, t, until)
 		return r

@@ -57,9 +57,9 @@ type waiter struct {
 	caller    caller
 	schedule  schedule
 
-	limit   context.Context // ends with the caller's context or Request.Wait
-	patient context.Context // likewise, but not within minFirstAttempt; for the first attempt
-	ctx     context.Context // for the loop: patient until the resource is known to be busy, and then limit
+	limit        context.Context // ends with the caller's context or Request.Wait
+	firstAttempt context.Context // likewise, but not within minFirstAttempt; for the first attempt
+	ctx          context.Context // for the loop: firstAttempt until the resource is known to be busy, and then limit
 
 	entry     *queue.Entry // nil until it needs one
 	joinAt    time.Time    // see barge
@@ -76,15 +76,15 @@ var waiters = sync.Pool{New: func() any { return new(waiter) }}
 // Wait makes attempts, when it is the caller's turn, until one succeeds or the wait ends.
 func (r *Room) Wait(ctx context.Context, req Request) Result {
 	w := waiters.Get().(*waiter)
-	*w = waiter{req: req, room: r, limit: ctx, patient: ctx}
+	*w = waiter{req: req, room: r, limit: ctx, firstAttempt: ctx}
 	if req.Wait > 0 {
 		var cancel context.CancelFunc
 		w.limit, cancel = context.WithTimeout(ctx, req.Wait)
 		defer cancel()
-		w.patient, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
+		w.firstAttempt, cancel = context.WithTimeout(ctx, max(req.Wait, minFirstAttempt))
 		defer cancel()
 	}
-	w.ctx = w.patient
+	w.ctx = w.firstAttempt
 	w.enter()
 	defer w.exit()
 	result := w.run()
@@ -246,7 +246,7 @@ func (w *waiter) try(a Attempt) {
 	a.Turn = w.room.newTurn(w.req.Queue, w.entry)
 	ctx := w.limit
 	if !w.attempted {
-		ctx = w.patient
+		ctx = w.firstAttempt
 	}
 	start := time.Now()
 	w.outcome = w.req.Resource.Try(ctx, a)
