@@ -19,7 +19,7 @@ import (
 type Lock struct {
 	m      *Manager
 	record *node.Record // what the nodes store
-	turn   *wait.Turn   // its place in the queue of waiters, or nil
+	turn   *wait.Turn   // its duty to wake the first waiter when it ends, or nil
 	chosen *chosenToken // nil unless the caller chose the token
 	carry  any
 	lease  lease

@@ -41,13 +41,15 @@ func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
 	// Step 2: send SET NX to every node, with the same key and token.
 	a.last = a.m.fanOut(a.acquireOp(l))
 
-	// Steps 3 and 4: count a majority within the validity, which has been running since start.
+	// Steps 3 and 4: count a majority within the validity, which has been running since start. Unlike in the
+	// specification, no node has a short timeout, because the count does not wait for a slow minority.
 	err := a.awaitMajority(ctx, l, start)
 	if err == nil {
 		err = a.establish(ctx, l)
 	}
 
-	// Step 5: after a failure, release the key on every node that may have it.
+	// Step 5: after a failure, release the key on every node that may have it. That goes on in the background,
+	// unless a caller-chosen token needs more care.
 	if err != nil {
 		a.rollBack(ctx, l)
 		return nil, err

@@ -11,7 +11,8 @@ import (
 )
 
 // A lock ends in this process first, and then on the nodes. Unlock and Close release it. If it has
-// expired or was lost, lose ends it. The keys of an expired or detached lock are forgotten, and not released.
+// expired or was lost, lose ends it. The keys of an expired or detached lock are forgotten, and not released,
+// unless it has reached WithMaxHold.
 
 // end ends l locally, and reports whether it had not ended before.
 func (m *Manager) end(l *Lock, cause error) bool {

@@ -1,4 +1,5 @@
 -- Updates a queue of waiters. It never reads or writes a lock.
+-- scores.lua, ranges.lua and entries.lua precede this file, and define the names that it does not.
 -- KEYS[1], ARGV[1], ARGV[2] see entries.lua
 -- ARGV[3] the number of permits, 0 for a lock, or 'shared' for a reader. A lock and its readers have one order.
 -- ARGV[4] the action:

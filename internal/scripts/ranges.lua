@@ -2,7 +2,7 @@
 
 -- Tickets start above 0. A lock has the first span of them, and a semaphore that of its number of permits.
 local span = 1000000000000
--- Times are in milliseconds from the epoch on, which is above all tickets.
+-- Times are milliseconds on the queue's own clock, which starts at epoch, above all tickets.
 local epoch = 2000000000000000
 -- The marks of readers are above all times.
 local reader_score = 3000000000000000

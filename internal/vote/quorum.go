@@ -1,5 +1,5 @@
 // Package vote runs one round: it sends an operation to every node, tallies the votes, and waits for them in time.
-// It knows nothing about locks, their validity or their callers.
+// It does not decide whether a lock is valid.
 //
 //	quorum.go     the nodes, and sending an operation to them all
 //	round.go      the votes on one operation, as they arrive
@@ -7,6 +7,8 @@
 //	timeouts.go   how long a round may take
 //	wait.go       waiting for that long
 //	reconnect.go  the second chance of a round whose connections were not ready
+//	limiter.go    how many rounds may be in flight
+//	failures.go   the errors of several rounds
 package vote
 
 import (
