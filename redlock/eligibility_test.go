@@ -1,0 +1,78 @@
+package redlock_test
+
+import (
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// A replica, a second address of one server and a server that rejects the password do not vote, and
+// Ping reports why.
+func TestEligibility_Ineligible(t *testing.T) {
+	t.Parallel()
+	for name, row := range map[string]struct {
+		set    func(r *rig)
+		phrase string
+	}{
+		"a replica":        {func(r *rig) { r.nodes[1].SetRole("slave") }, "replica"},
+		"one server twice": {func(r *rig) { r.nodes[1].SetRunID(r.nodes[0].RunID()) }, "one server"},
+		"a wrong password": {func(r *rig) { r.nodes[1].SetPassword("hunter2") }, "password"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+				row.set(r)
+				err := r.Ping(t.Context())
+				config, ok := errors.AsType[*redlock.ConfigError](err)
+				if !ok || !strings.HasPrefix(config.Field, "nodes[") || !strings.Contains(config.Msg, row.phrase) {
+					t.Errorf("Ping = %v, want a ConfigError for a node that contains %q", err, row.phrase)
+				}
+				r.mustLock(r.Manager, "a") // the other two are a majority
+				r.requireKeys("a", 2)
+				r.nodes[2].Kill()
+				_, err = r.TryLock(t.Context(), "b")
+				if !errors.Is(err, redlock.ErrNoQuorum) || strings.Contains(err.Error(), "hunter") {
+					t.Errorf("TryLock = %v, want ErrNoQuorum without the password", err)
+				}
+			})
+		})
+	}
+}
+
+// Of two nodes that are one server, the second may vote once the first is gone.
+func TestEligibility_DuplicateServer(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.connect()
+		r.nodes[1].SetRunID(r.nodes[0].RunID())
+		r.nodes[1].KillClients()
+		faketime.Advance(time.Second)
+		require.ErrorContains(t, r.Ping(t.Context()), nodeAddress(0), nodeAddress(1))
+		r.nodes[0].Kill()
+		faketime.Advance(2 * time.Second)
+		r.mustLock(r.Manager, "a")
+		r.requireKeys("a", 2)
+	})
+}
+
+// A server that does not report its run ID votes, with a single warning.
+func TestEligibility_NoRunID(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].Deny("info")
+		for range 3 {
+			r.connect()
+			r.nodes[0].KillClients()
+			faketime.Advance(3 * time.Second)
+		}
+		if got := strings.Count(log.String(), "run_id"); got != 1 {
+			t.Errorf("got %d warnings, want 1:\n%s", got, &log)
+		}
+	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+}
