@@ -107,7 +107,7 @@ func (a *acquisition) acquireOp(l *Lock) node.Op {
 // fanOut sends an acquire to all nodes in parallel. It waits for the sends but not for the replies, so that
 // whatever follows, such as a release, reaches each node after the acquire.
 func (m *Manager) fanOut(op node.Op) *vote.Round {
-	// Only a lone attempt writes to the sockets itself. Beside others, a send joins the transport's next
+	// Only a lone attempt may write to the sockets itself. Beside others, a send joins the transport's next
 	// write, and a goroutine for that would cost a seventh of the throughput.
 	if m.quorum.NewCalls.InFlight() > 1 || len(m.quorum.Nodes) == 1 {
 		return m.quorum.Send(op)
