@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -149,6 +150,40 @@ func TestPool_ClosedBelowGood(t *testing.T) {
 			callers.Go(func() error { return a.Do(t.Context(), fmt.Sprint("job", i), noWork, redlock.WithAttempts(1)) })
 		}
 		require.NoError(t, callers.Wait())
+	})
+}
+
+// A bulkhead is a Limiter that allows some commands at a time. One that fails takes a millisecond.
+type bulkhead struct{ free atomic.Int64 }
+
+func (b *bulkhead) Allow() error {
+	if b.free.Add(-1) < 0 {
+		b.free.Add(1)
+		return errors.New("too many commands")
+	}
+	return nil
+}
+
+func (b *bulkhead) ReportResult(err error) {
+	if err != nil {
+		faketime.Sleep(time.Millisecond)
+	}
+	b.free.Add(1)
+}
+
+// Closed connections are discarded before the next call, even if a Limiter allows only one command at a time.
+func TestPool_ClosedBehindLimiter(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		limiter := new(bulkhead)
+		limiter.free.Store(100)
+		a := newApplication(r, redis.Options{PoolSize: 40, PipelinePoolSize: -1, Limiter: limiter})
+		fillPool(r, a.client, 30)
+		limiter.free.Store(1)
+		r.nodes[0].KillClients()
+		start := time.Now()
+		require.NoError(t, a.Do(t.Context(), "a", noWork, redlock.WithAttempts(1)))
+		require.Between(t, "elapsed time", time.Since(start), 0, 100*time.Millisecond)
 	})
 }
 

@@ -46,7 +46,8 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 		return err
 	}
 	timeout := max(minProbeTimeout, min(2*time.Since(start), probes.timeout/4))
-	p.sweep(ctx, timeout)
+	p.sweep(ctx, 1, timeout) // first, because a Limiter may refuse more
+	p.sweep(ctx, maxPipelines, timeout)
 	// After several failed dials, the pool repeats their error for a second without dialing.
 	dialFails := func() bool { return link.IsDialError(p.probe(ctx, 1, timeout, p.masterProbe())) }
 	for reachable && p.idle() == 0 && time.Since(start) < probes.timeout && dialFails() {
@@ -55,11 +56,11 @@ func (p pool) restore(ctx context.Context, probes probes, replied func()) error 
 	return nil
 }
 
-// sweep probes the idle connections until as many as a shard uses are good. One that the server has closed fails
-// at once. After any other failure, the rest are probed together.
-func (p pool) sweep(ctx context.Context, timeout time.Duration) {
+// sweep probes the idle connections until the next n are good. One that the server has closed fails at once.
+// After any other failure, the rest are probed together.
+func (p pool) sweep(ctx context.Context, n int, timeout time.Duration) {
 	for range p.idle() {
-		switch err := p.probe(ctx, min(p.idle(), maxPipelines), timeout, p.masterProbe()); {
+		switch err := p.probe(ctx, min(p.idle(), n), timeout, p.masterProbe()); {
 		case err == nil:
 			return
 		case errors.Is(err, errWritable): // go-redis discards only broken connections: QUIT breaks them, and PING shows it
