@@ -6,28 +6,17 @@
 -- The queue is one sorted set, so that it is never lost in part. It has six kinds of member, whose scores
 -- are in the ranges of ranges.lua:
 --
---   a waiter's ID        its ticket
---   lease_of(waiter)     the time at which the waiter's lease ends
---   reader_mark(waiter)  reader_score, if the waiter is a reader
---   clock                the time at which the newest lease ends. The key expires then, so its countdown
---                        tells the time. The documented ACL does not allow TIME.
---   suspect              the time until which waiters may be frozen, because one has let its lease end
---   moving(permits)      the time until which the waiters for that many permits count as moving, because
---                        the first has left
+--   a waiter's ID             its ticket
+--   lease_prefix .. ID        the time at which the waiter's lease ends
+--   reader_prefix .. ID       reader_score, if the waiter is a reader
+--   clock                     the time at which the newest lease ends. The key expires then, so its countdown
+--                             tells the time. The documented ACL does not allow TIME.
+--   suspect                   the time until which waiters may be frozen, because one has let its lease end
+--   moving_prefix .. permits  the time until which the waiters for that many permits count as moving, because
+--                             the first has left
 local queue, lease = KEYS[1], 1350
 local clock, suspect = '~', '~!'
-
-local function lease_of(waiter)
-  return '~' .. waiter
-end
-
-local function reader_mark(waiter)
-  return '+' .. waiter
-end
-
-local function moving(permits)
-  return '~>' .. permits
-end
+local lease_prefix, reader_prefix, moving_prefix = '~', '+', '~>'
 
 -- time_of returns the time that a member has, or 0 if it is missing.
 local function time_of(member)

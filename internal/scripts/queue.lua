@@ -24,7 +24,7 @@ local high = low + span
 
 -- remove returns whether the waiter was in the queue, where it has a ticket and a lease.
 local function remove(waiter)
-  return redis.call('ZREM', queue, waiter, lease_of(waiter), reader_mark(waiter)) >= 2
+  return redis.call('ZREM', queue, waiter, lease_prefix .. waiter, reader_prefix .. waiter) >= 2
 end
 
 -- sweep removes the members whose time has passed, with their waiters, and returns whether there was a waiter.
@@ -34,7 +34,7 @@ local function sweep()
   if expired > 0 then
     local from = count_tickets()
     for _, member in ipairs(redis.call('ZRANGE', queue, from, from + expired - 1)) do
-      -- Every member with a time has the prefix of lease_of, so this also removes those that are no lease.
+      -- Every member with a time starts with lease_prefix, so this also removes those that are no lease.
       found = remove(string.sub(member, 2)) or found
     end
   end
@@ -78,8 +78,8 @@ local was_first = before == 0
 -- suspect queue. A queue that moves needs no looking, so the first waiter's departure puts that off by a lease.
 local function next_expiry()
   if time_of(suspect) == 0 then
-    local moved = time_of(moving(permits))
-    return moved > 0 and moved or time_of(lease_of((at(0))))
+    local moved = time_of(moving_prefix .. permits)
+    return moved > 0 and moved or time_of(lease_prefix .. at(0))
   end
   return select(2, member_at(queue, count_tickets()))
 end
@@ -98,10 +98,10 @@ local function join()
     local _, last = at(math.max(redis.call('ZCOUNT', queue, low, high) - 1, 0))
     ticket = (last or 0) + 1
   end
-  redis.call('ZADD', queue, low + ticket, me, expiry, lease_of(me), expiry, clock)
+  redis.call('ZADD', queue, low + ticket, me, expiry, lease_prefix .. me, expiry, clock)
   redis.call('PEXPIRE', queue, lease)
   if shared then
-    redis.call('ZADD', queue, reader_score, reader_mark(me))
+    redis.call('ZADD', queue, reader_score, reader_prefix .. me)
   end
   local ahead = place()
   if ahead > 0 and (was_first or swept) then
@@ -114,10 +114,15 @@ local function join()
   return {ticket, ahead, expiry - now, string.match(queue, '^(.-)redlock:{') or ''}
 end
 
+-- Every call creates the functions above its return anew, which costs a busy lock some of its throughput.
+if action == 'join' then
+  return join()
+end
+
 -- invite_readers invites the waiters up to the next writer.
 local function invite_readers()
   local rank, waiter = 0, at(0)
-  while waiter and score_of(queue, reader_mark(waiter)) do
+  while waiter and score_of(queue, reader_prefix .. waiter) do
     if notify(waiter, 'readers') then
       rank = rank + 1
     else
@@ -136,14 +141,14 @@ local function invite_each()
   end
 end
 
--- depart removes the waiter, and the queue with the last one. It wakes the first waiter if it is told to, or
--- if the sweep may have made another one first.
+-- depart is the actions leave, acquired and released. It removes the waiter, and the queue with the last one.
+-- It wakes the first waiter if it is told to, or if the sweep may have made another one first.
 local function depart(wakes)
   if before then
     remove(me)
   end
   if was_first then
-    redis.call('ZADD', queue, now + lease, moving(permits))
+    redis.call('ZADD', queue, now + lease, moving_prefix .. permits)
   end
   if ARGV[6] == 'readers' then
     invite_readers()
@@ -160,10 +165,4 @@ local function depart(wakes)
   return waiting - (shared and redis.call('ZCOUNT', queue, reader_score, reader_score) or 0)
 end
 
-local actions = {
-  join = join,
-  leave = function() return depart(was_first) end,
-  acquired = function() return depart(false) end,
-  released = function() return depart(true) end,
-}
-return actions[action]()
+return depart(action == 'released' or action == 'leave' and was_first)

@@ -4,7 +4,7 @@
 local reply, size = {0}, 0
 local entries = count_tickets()
 for _, waiter in ipairs(entries > 0 and redis.call('ZRANGE', queue, 0, entries - 1) or {}) do
-  if time_of(lease_of(waiter)) > now and notify(waiter, 'ping') then
+  if time_of(lease_prefix .. waiter) > now and notify(waiter, 'ping') then
     reply[1] = reply[1] + 1
     size = size + #waiter + 10
     if size <= 24000 then
