@@ -193,7 +193,8 @@ func (e *Elector) job(ctx context.Context, name string) (g gate, shared bool) {
 		n.histories[ctx] = &history{}
 		context.AfterFunc(ctx, func() { e.forget(ctx, name, n) })
 	}
-	return gate{ownership: e.ownership, mark: n.mark, history: n.histories[ctx], elector: e}, len(n.histories) > 1 || name == ""
+	ofJob := gate{ownership: e.ownership, mark: n.mark, history: n.histories[ctx], elector: e}
+	return ofJob, len(n.histories) > 1 || name == ""
 }
 
 func (e *Elector) forget(ctx context.Context, name string, n *namesakes) {
