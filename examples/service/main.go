@@ -1,0 +1,123 @@
+// Service is a small HTTP service that pays invoices. Any number of its instances can run at once,
+// because each request holds the lock of its invoice. docs/guide.md explains the code.
+//
+//	go run ./examples/service
+//	curl -X POST localhost:8080/invoices/42/pay
+//	curl localhost:8080/invoices/42
+//
+// It reads two environment variables:
+//
+//	REDLOCK_NODES  the Redis servers, such as redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3.
+//	               Without it, the service uses nodes in its own memory.
+//	ADDR           the address to listen on. The default is localhost:8080.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/redlocktest"
+)
+
+// gracePeriod is how long the requests in progress may take at shutdown.
+const gracePeriod = 20 * time.Second
+
+func main() {
+	logger := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx, logger)
+	stop()
+	if err != nil {
+		logger.Error("the service has failed", "error", err)
+		os.Exit(1)
+	}
+}
+
+// run starts the service, and shuts it down when ctx is canceled.
+func run(ctx context.Context, logger *slog.Logger) error {
+	nodes, err := configuredNodes(logger)
+	if err != nil {
+		return err
+	}
+	m, err := newManager(ctx, nodes, logger)
+	if err != nil {
+		return err
+	}
+	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))
+	if err != nil {
+		return err
+	}
+	logger.Info("listening", "addr", listener.Addr())
+	s := &service{locks: m, ledger: newMemoryLedger(), logger: logger}
+	return s.serve(ctx, listener)
+}
+
+// configuredNodes returns the nodes in REDLOCK_NODES. The default exists only so that the example
+// runs without a server. Remove it from a real service, whose instances would not exclude each other.
+func configuredNodes(logger *slog.Logger) ([]redlock.Node, error) {
+	if uris, set := os.LookupEnv("REDLOCK_NODES"); set {
+		nodes, err := redlock.ParseNodes(uris)
+		if err != nil {
+			return nil, fmt.Errorf("REDLOCK_NODES: %w", err)
+		}
+		return nodes, nil
+	}
+	logger.Warn("REDLOCK_NODES is not set, so the locks are in memory and do not exclude other instances")
+	quorum, err := redlocktest.Start(3) // it lasts until the process exits
+	if err != nil {
+		return nil, err
+	}
+	return quorum.Nodes(), nil
+}
+
+// newManager returns the manager that the whole process shares.
+func newManager(ctx context.Context, nodes []redlock.Node, logger *slog.Logger) (*redlock.Manager, error) {
+	m, err := redlock.New(redlock.Config{Nodes: nodes, KeyPrefix: "lock:"}, redlock.WithLogger(logger))
+	if err != nil {
+		return nil, err
+	}
+	err = m.Ping(ctx)
+	if _, misconfigured := errors.AsType[*redlock.ConfigError](err); misconfigured {
+		return nil, errors.Join(err, m.Close(ctx)) // a wrong password, for example
+	}
+	if err != nil {
+		logger.Warn("starting without a quorum", "error", err) // the manager reconnects by itself
+	}
+	return m, nil
+}
+
+// serve runs the HTTP server and the scheduled job until ctx is canceled, and then shuts down.
+func (s *service) serve(ctx context.Context, listener net.Listener) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 5 * time.Second}
+	var background sync.WaitGroup
+	var serveErr error
+	background.Go(func() { s.sendReminders(ctx) })
+	background.Go(func() {
+		defer stop()
+		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			serveErr = err
+		}
+	})
+	<-ctx.Done()
+
+	grace, cancel := context.WithTimeout(context.Background(), gracePeriod)
+	defer cancel()
+	if err := server.Shutdown(grace); err != nil {
+		return err // requests are still running, so exit and let their locks expire
+	}
+	background.Wait()
+	return errors.Join(serveErr, s.locks.Close(context.Background()))
+}

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// maxWait is how long a request waits for the lock of its invoice.
+const maxWait = 2 * time.Second
+
+// A service is one instance. All instances share the ledger and the nodes of the locks.
+type service struct {
+	locks  *redlock.Manager
+	ledger ledger
+	logger *slog.Logger
+}
+
+func (s *service) routes() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /invoices/{id}/pay", forInvoice(s.pay))
+	mux.HandleFunc("GET /invoices/{id}", forInvoice(s.show))
+	return mux
+}
+
+// forInvoice passes the invoice's number to handle. Parsing it gives each invoice exactly one
+// lock: as text, 42 and 042 would be two.
+func forInvoice(handle func(w http.ResponseWriter, r *http.Request, id int)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		id, err := strconv.Atoi(r.PathValue("id"))
+		if err != nil {
+			http.Error(w, "the invoice must be a number", http.StatusBadRequest)
+			return
+		}
+		handle(w, r, id)
+	}
+}
+
+// pay pays an invoice unless it is paid already. The lock keeps two requests from both finding it unpaid.
+func (s *service) pay(w http.ResponseWriter, r *http.Request, id int) {
+	status := s.withInvoice(r.Context(), id, func(ctx context.Context) error {
+		paid, err := s.ledger.IsPaid(ctx, id)
+		if err != nil || paid {
+			return err
+		}
+		return s.ledger.Pay(ctx, id)
+	})
+	w.WriteHeader(status)
+	fmt.Fprintln(w, http.StatusText(status))
+}
+
+// show reports whether an invoice is paid. It is a reader, so it waits only for a payment.
+func (s *service) show(w http.ResponseWriter, r *http.Request, id int) {
+	var paid bool
+	status := s.withInvoice(r.Context(), id, func(ctx context.Context) (err error) {
+		paid, err = s.ledger.IsPaid(ctx, id)
+		return err
+	}, redlock.WithShared())
+	if status != http.StatusOK {
+		http.Error(w, http.StatusText(status), status)
+		return
+	}
+	fmt.Fprintln(w, "paid:", paid)
+}
+
+// withInvoice calls work under the lock of an invoice, and returns the HTTP status of the outcome.
+func (s *service) withInvoice(
+	ctx context.Context, id int, work func(context.Context) error, opts ...redlock.LockOption,
+) int {
+	var ran bool
+	var workErr error
+	err := s.locks.Do(ctx, fmt.Sprint("invoice:", id), func(ctx context.Context, _ *redlock.Lock) error {
+		ran = true
+		workErr = work(ctx) // ctx is canceled if the lock is lost
+		return workErr
+	}, append(opts, redlock.WithWait(maxWait))...)
+	if err == nil {
+		return http.StatusOK
+	}
+
+	s.logger.Warn("request had an error", "invoice", id, "ran", ran, "error", err)
+	switch {
+	case !ran && errors.Is(err, redlock.ErrTaken):
+		return http.StatusConflict // another request still holds the invoice
+	case !ran:
+		return http.StatusServiceUnavailable // no quorum, or the request was canceled
+	case workErr == nil && errors.Is(err, redlock.ErrNoQuorum):
+		return http.StatusOK // only the release has failed, and the manager retries it
+	default:
+		return http.StatusInternalServerError // the work has failed, or the lock has ended during it
+	}
+}
+
+// sendReminders runs until ctx is canceled. In each minute, one of the instances sends the reminders.
+func (s *service) sendReminders(ctx context.Context) {
+	job := recipes.Job{Manager: s.locks, Name: "reminders", Period: time.Minute}
+	ticker := time.NewTicker(job.Period / 4) // more often than the period, so that none is missed
+	defer ticker.Stop()
+	for {
+		ran, err := job.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+			return s.ledger.SendReminders(ctx)
+		})
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			s.logger.Error("reminders had an error", "ran", ran, "error", err)
+		case ran:
+			s.logger.Info("sent the reminders")
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
