@@ -14,6 +14,9 @@ BIN := $(CURDIR)/.bin
 GOLANGCI_LINT := $(BIN)/golangci-lint-v2.15.0
 
 # Users import or install every module outside test and examples. See "Modules" in CONTRIBUTING.md.
+# The adapters and the command are modules so that users of the library do not inherit their dependencies.
+# To add one, create a go.mod without a replace directive at most two directories deep, and under cmd for a
+# program. Copy otelredlock/go.work beside it, adjust the path to the root module, and run `make pin`.
 MODULES := . $(patsubst %/go.mod,%,$(sort $(wildcard */go.mod */*/go.mod)))
 PUBLISHED := $(filter-out test test/% examples/%,$(MODULES))
 NESTED := $(filter-out .,$(PUBLISHED))

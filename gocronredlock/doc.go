@@ -10,22 +10,34 @@
 //
 // When an owner shuts down, or its job is updated or removed, the next owner neither loses nor repeats
 // a run, provided that the clocks differ by less than half the job's period and nine tenths of the
-// lock's TTL, which is 10s by default. To that end, a trigger on another instance waits up to one TTL
-// for the owner to start the run or to leave.
+// lock's TTL, which is 10s by default. That bound is the job's window. If the clocks differ by more, the
+// new owner repeats or omits the scheduled times in between. So that it can take over, a trigger on
+// another instance waits up to one TTL for the owner to start the run or to leave.
 //
+//   - An instance measures a job's period over its first three triggers. Until the owner or its successor
+//     has done so, a change of owner can skip runs of a job whose period is shorter than the TTL.
+//   - A run is lost if the next owner was not yet scheduling when it was due.
 //   - Runs that are due within one TTL after the owner crashes are late or skipped. Failed and
 //     interrupted runs are not repeated.
 //   - A waiting trigger is dropped, with an error, if its own job is removed or stopped, or is updated
 //     under a Locker. An Elector passes it to the updated job.
 //   - With an Elector, jobs that share a name or use [gocron.WithContext] share one record of the last
-//     run, so a change of leader can skip one of them because another has just run.
+//     run, so a change of leader can skip one of them because another has just run. To avoid
+//     WithContext, pass the context to the task as an argument.
+//   - Under [gocron.WithLimitConcurrentJobs], a waiting trigger occupies a slot. A Locker that owns a job
+//     therefore does not wait for the owners of others, and a run is lost if its owner leaves just before it.
 //   - Under [gocron.LimitModeWait], a trigger that has queued for longer than the TTL can repeat the run
 //     of an owner that has left.
-//   - A DurationJob continues in the new owner's phase.
+//   - A DurationJob continues in the new owner's phase, so one interval is shorter, or up to twice as long.
+//   - RunNow is skipped on an instance that is not the owner. If the owner leaves after a RunNow, a run
+//     that is due within the window of that one is lost.
 //   - gocron does not stop a job whose lock is lost. To prevent an overlap after a network partition,
-//     a job must use [Locker.Context] or [Elector.Context].
+//     a job must use [Locker.Context] or [Elector.Context], and [redlock.Config.Margin] must cover the
+//     time that it needs to stop.
 //   - [redlock.Manager.Close] releases the locks even if a job is still running.
 //   - An Elector relies on gocron's singleton mode. Runs can overlap if StopJobs times out, or if a running
 //     job is updated, or removed and added again. A Locker prevents both.
 //   - gocron counts WithLimitedRuns per scheduler, so with a Locker each instance can use its runs.
+//   - A Locker renews a job's lock for as long as the job is in the scheduler, so remove a one-time job
+//     when it is done.
 package gocronredlock

@@ -95,6 +95,11 @@ func (e *Elector) Context(parent context.Context) (ctx context.Context, cancel c
 // Shutdown shuts s down and then releases the leadership. Call it instead of s.Shutdown. Triggers on
 // other instances wait for it. The context bounds only the requests to the nodes.
 //
+// No run starts while Shutdown waits for a long job. Each job that becomes due meanwhile runs once
+// afterwards, except for the long job if it is the only one running. The instance that has waited longest
+// leads next, but updating a job there moves its trigger to the end of the queue. If an instance that has
+// missed the trigger leads instead, the run is lost, and OnError reports that.
+//
 // If a job outlasts [gocron.WithStopTimeout], Shutdown returns gocron's error and keeps the leadership
 // until the Manager is closed or the process exits. Further calls return the result of the first.
 func (e *Elector) Shutdown(ctx context.Context, s gocron.Scheduler) error {

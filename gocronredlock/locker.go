@@ -16,8 +16,10 @@ import (
 // instance owns the job until it crashes, or until the job is removed or stopped and its last run has
 // returned. A trigger is skipped while the previous run is in progress.
 //
-// Jobs are identified by name, so give each a unique one with [gocron.WithName]. A Locker is safe for
-// concurrent use, but represents one instance: create one for each scheduler.
+// Jobs are identified by name, so give each a unique one with [gocron.WithName]. Applications that share
+// nodes need different names or a different [redlock.Config.KeyPrefix].
+//
+// A Locker is safe for concurrent use, but represents one instance: create one for each scheduler.
 type Locker struct {
 	m        *redlock.Manager
 	opts     []redlock.LockOption

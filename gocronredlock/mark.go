@@ -35,7 +35,8 @@ func parseStamp(token string) (s stamp, ok bool) {
 // keeps a successor whose clock is behind from repeating that run. Only the owner sets it.
 //
 // It always lasts for the TTL of the owner's lock, because earlier versions rely on that, and because
-// Config.Margin can rule out a shorter one. The stamp limits its effect.
+// Config.Margin can rule out a shorter one. The stamp limits its effect. A job's period may
+// therefore be longer than Config.RestartGuard.
 type mark struct {
 	m        *redlock.Manager
 	resource string

@@ -18,6 +18,8 @@ import (
 
 // This example shares a client that redisotel traces. The request's trace has the
 // spans of the lock and of the application's commands, and no other trace is recorded.
+// The application's own commands outside a trace are not recorded either. To keep those,
+// give the manager an address, or a second client without redisotel.
 func ExampleHooks_redisotel() {
 	// Setup: a server, a client, and a provider that records in memory.
 	q, err := redlocktest.Start(1)

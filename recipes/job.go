@@ -47,8 +47,8 @@ const (
 //   - false and another error, such as [redlock.ErrNoQuorum], if they cannot tell.
 //
 // After an error without a run, a later trigger can still start it. The exception is a caller that
-// loses the nodes while it records the run: as after a crash, the others may take the run for started.
-// Its error then names the key to release.
+// loses the nodes or is canceled while it records the run: as after a crash, the others may take the
+// run for started. Its error then names the key to release.
 //
 // The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says.
 // By default they wait until the lock of a crashed run would have expired: one and a half TTLs, and half
@@ -91,6 +91,7 @@ func (j Job) Run(
 
 // RunAt runs the job for the time at which it was scheduled, or for the period that contains it if
 // Period is set. Unlike with Run, a trigger that arrives in a later period still counts for its own.
+// RunAt does not wait for a time in the future, and rejects one that is further ahead than Retention.
 func (j Job) RunAt(
 	ctx context.Context, scheduled time.Time, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

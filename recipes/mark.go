@@ -11,9 +11,11 @@ import (
 
 // ErrNotStarted can be returned by the function of a [Job] or a [Once] that has done nothing, for example
 // because this machine lacks a program. The run then does not count, and a later trigger can start it.
+// A trigger that came before the function returned may already have been skipped.
 var ErrNotStarted = errors.New("recipes: the run has not started")
 
-// MarkNote is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
+// MarkNote is for packages built on this one, such as the redlock command, which hides marks in its listing.
+// It is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
 const MarkNote = "mark"
 
 // unmarkTimeout limits how long a failed call looks for its mark in an outage.

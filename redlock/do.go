@@ -13,6 +13,9 @@ import (
 // If the lock cannot be acquired, Do returns the error of [Manager.Lock] without calling fn.
 // Otherwise it returns fn's error, joined with that of the release unless [WithIgnoreReleaseError]
 // is set. An error of the release matches [ErrReleaseFailed]. fn may unlock the lock itself.
+//
+// The error does not show whether fn was called, because fn can return any error that Lock can.
+// To know that, set a variable in fn, as the example does.
 func (m *Manager) Do(
 	ctx context.Context, resource string, fn func(context.Context, *Lock) error, opts ...LockOption,
 ) (err error) {

@@ -70,6 +70,8 @@ func (e *wrappedError) Unwrap() error { return e.wrapped }
 // A ConfigError reports an invalid setting or argument. Field names it: a setting by its path in a
 // file, such as nodes[2].port, and anything else by its name in Go. Msg describes the problem.
 // Neither contains a secret.
+//
+// A retry does not help, except that a node can be reported as a replica during a failover.
 type ConfigError struct{ Field, Msg string }
 
 func (e *ConfigError) Error() string { return "redlock: " + e.Field + ": " + e.Msg }

@@ -16,7 +16,11 @@ import (
 
 // ForceUnlock releases resource, whoever holds it. It reads the tokens on all nodes and releases
 // exactly those, so it does not affect the next holder, except that it ends all readers. A holder in
-// this manager ends with [ErrLost] at once. A holder elsewhere keeps working until its next extension or renewal.
+// this manager ends with [ErrLost] at once. A holder elsewhere keeps working until its next extension, renewal
+// or [Lock.IsHeld], or until its lock expires.
+//
+// It ends the readers that hold the resource when its request arrives. A call that has timed out can
+// therefore still end readers that acquire later.
 //
 // ForceUnlock returns nil if a majority of the nodes confirms that the resource is free, and
 // otherwise [ErrNoQuorum]. It does not delete a value that is not a string or has 1024 bytes or more.

@@ -124,6 +124,7 @@ type State struct {
 
 	// Shared means that readers hold the resource; see [WithShared]. Remaining is then that of the last, and
 	// there is no Token or Owner. Reading counts them, and Readers has their Config.Owner; of very many, only some.
+	// Both are zero if the ACL lacks the permissions for readers.
 	Shared  bool     `json:",omitempty"`
 	Reading int      `json:",omitempty"`
 	Readers []string `json:",omitempty"`
@@ -134,6 +135,7 @@ type State struct {
 	// for each reader, and with [WithPermits] up to one for each permit.
 	// Waiters has their Config.Owner in the order in
 	// which they will be served; of very many, only the first. Both are zero if the nodes refuse the queue.
+	// A caller that has just acquired the lock can still be listed for about 25ms.
 	Waiting int      `json:",omitempty"`
 	Waiters []string `json:",omitempty"`
 }

@@ -66,7 +66,9 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 // keys, so it is meant for operators rather than for each request. A lock that is acquired meanwhile may be missing.
 //
 // List avoids showing the application's data, so it may only count a lock from [WithToken] or from another
-// library in [Listing.Skipped]; [Manager.ListAll] reports those too. See "Listing locks" in docs/operations.md.
+// library in [Listing.Skipped]; [Manager.ListAll] reports those too. A string of the
+// application that has the form of a generated token can still pass for a lock, and its text after "@"
+// for the owner. A [Config.KeyPrefix] that only locks use rules that out.
 //
 // The nodes that fail are in [Listing.Failed]. If the others are no majority, List returns what it has
 // found together with [ErrNoQuorum].

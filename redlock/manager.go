@@ -57,9 +57,11 @@ type Manager struct {
 	tasks  sync.WaitGroup // the goroutines that outlive a call
 }
 
-// Lock acquires resource, waiting for its holder if necessary. Waiters are served in the order of
-// their arrival, across processes. As with a [sync.Mutex], a new caller may take a lock that it
-// finds free, unless its manager knows of waiters.
+// Lock acquires resource, waiting for its holder if necessary. The lock is not renewed: it expires
+// after its TTL, unless you extend it or pass [WithAutoRenew]. [Manager.Do] renews it for you.
+//
+// Waiters are normally served in the order of their arrival, across processes. As with a [sync.Mutex],
+// a new caller may take a lock that it finds free, unless its manager knows of waiters.
 //
 // Lock gives up when ctx is done, or when [WithWait], [WithAttempts] or [Config.Attempts] is
 // exhausted. Without WithWait it also gives up after a second or more in which no quorum of the
@@ -71,9 +73,11 @@ func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption)
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).wait)
 }
 
-// TryLock acquires resource if it is free, even if others are waiting for it. It never waits for a
-// holder, but it retries if concurrent callers split the vote, so that one of them succeeds. See
-// [Manager.Lock] for its errors.
+// TryLock is like [Manager.Lock], but returns [ErrTaken] instead of waiting for a holder. The lock is not
+// renewed either. If concurrent callers split the vote, TryLock retries, so that one of them succeeds.
+//
+// It acquires a free resource even if others are waiting for it. The exceptions are a reader, which
+// gives way to a waiting writer, and a call with [WithoutBarging].
 func (m *Manager) TryLock(ctx context.Context, resource string, opts ...LockOption) (*Lock, error) {
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).try)
 }
@@ -95,8 +99,9 @@ func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) err
 // sent even if ctx is done.
 //
 // Unlock returns nil once a majority of the nodes is free of the key. It returns [ErrLost] if the
-// replies show that the lock had been lost, and [ErrNoQuorum] if too few nodes replied; calling it
-// again then retries. If the lock has already ended, it returns [Lock.Err] without I/O.
+// replies show that the lock had been lost, and [ErrNoQuorum] if too few nodes replied. After
+// ErrNoQuorum, another call sends the release again. In every other case in which the lock has
+// already ended, Unlock returns [Lock.Err] without I/O.
 func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 	if err := m.beginFor(lock); err != nil {
 		return err
@@ -123,6 +128,9 @@ func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, e
 // Ping asks every node to run a script; on a cluster, it asks one master. It returns the
 // *[ConfigError] of a misconfigured node if there is one, and [ErrNoQuorum] if no majority replies
 // or is out of quarantine. A minority that is down is no error, and [Node.Replicas] is not checked.
+//
+// While the other nodes form a majority, locking works despite a misconfigured node. Call Ping or read
+// the log to find it.
 func (m *Manager) Ping(ctx context.Context) error {
 	if err := m.begin(); err != nil {
 		return err

@@ -81,8 +81,8 @@ type Node struct {
 	// except Replicas and ConnectTimeout.
 	Client redis.UniversalClient
 
-	// ImplicitHost is set by parsing if the input had no host and localhost was
-	// assumed. Its only effect is that [New] logs a warning.
+	// ImplicitHost is for packages built on this one, such as the redlock command. Parsing sets it if
+	// the input had no host and localhost was assumed. Here, its only effect is that [New] logs a warning.
 	ImplicitHost bool
 }
 
@@ -99,6 +99,14 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // Commands are sent in pipelines, and no connection is reserved. A hook that
 // rewrites keys must treat EVAL and EVALSHA alike. On a cluster, use
 // [Config.KeyPrefix] instead of such a hook.
+//
+// A wrapper that hides its client in a field can lock too, but the Manager cannot
+// make a failover client behind it check its master. On a cluster, such a wrapper
+// supports neither [Node.Replicas] nor [Manager.ForceUnlockAll].
+//
+// A ClusterSlots function must be safe for concurrent use. A client that uses one
+// to shard keys over standalone servers is safe only while no slot moves without
+// its keys. In a quorum, it loses its vote in most extensions.
 func Client(client redis.UniversalClient) Node {
 	if client == nil {
 		client = (*redis.Client)(nil) // a typed nil, so that New reports a nil client
@@ -127,7 +135,8 @@ func Client(client redis.UniversalClient) Node {
 // If the scheme ends in +sentinel or -sentinel, the hosts are Sentinels, the
 // userinfo authenticates to the master, and rediss enables TLS for both. The
 // master name is in the path or, as in Lettuce, in the fragment or the parameter
-// sentinelMasterId.
+// sentinelMasterId. With a plain rediss scheme and master, only the master uses
+// TLS. The parameter sentinel_tls overrides any of these for the Sentinels.
 //
 // A URI names a cluster if its scheme ends in +cluster or it has cluster=true.
 // So does a go-redis cluster URI, in which each addr adds a seed.

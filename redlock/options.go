@@ -27,6 +27,7 @@ func WithTTL(ttl time.Duration) LockOption {
 // WithNoExpiry acquires a lock that the nodes keep until it is released. If its holder crashes, or
 // a failover restores the released key, someone must call [Manager.ForceUnlock]. The lock is checked
 // every [Config.RenewInterval], and ends with [ErrLost] if a majority no longer has it.
+// It stays valid for as long as the nodes are unreachable.
 //
 // It cannot be combined with [WithTTL], [WithAutoRenew], [WithMaxHold] or [Config.RestartGuard].
 func WithNoExpiry() LockOption { return lockOptionFunc(func(o *lockOptions) { o.noExpiry = true }) }
@@ -69,8 +70,9 @@ func WithWait(d time.Duration) LockOption {
 	})
 }
 
-// WaitLimit returns the duration of the last [WithWait] among opts, and whether there is one. It lets a
-// function that makes several calls apply its caller's limit to all of them together.
+// WaitLimit is for packages built on this one, such as recipes. It returns the duration of the last
+// [WithWait] among opts, and whether there is one, so that a function that makes several calls can
+// apply its caller's limit to all of them together.
 func WaitLimit(opts ...LockOption) (d time.Duration, given bool) {
 	var o lockOptions
 	for _, opt := range opts {
@@ -96,9 +98,9 @@ func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 	})
 }
 
-// WithoutBarging makes [Manager.TryLock] return [ErrTaken], without I/O, if the manager has seen others
-// wait for the resource in the last second. Use it where TryLock is a shortcut before [Manager.Lock],
-// so that a loop does not overtake them again and again.
+// WithoutBarging is for packages built on this one, such as recipes. It makes [Manager.TryLock] return
+// [ErrTaken], without I/O, if the manager has seen others wait for the resource in the last second. Use it
+// where TryLock is a shortcut before [Manager.Lock], so that a loop does not overtake them again and again.
 func WithoutBarging() LockOption { return lockOptionFunc(func(o *lockOptions) { o.noBarging = true }) }
 
 // WithCarry attaches v to the lock, for [Lock.Carry], hooks and logs. It is not sent to the nodes.

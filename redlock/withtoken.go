@@ -17,7 +17,8 @@ import (
 // has at most 512 bytes and no control characters.
 //
 // The nodes cannot tell two uses of a token apart, so prefer one that is unique to each acquisition.
-// Another manager may use it only once Unlock has returned nil or the lock's TTL has passed.
+// Another manager may use it, even for an attempt that fails, only once Unlock has returned nil,
+// the lock's TTL has passed or its holder has exited.
 // If Unlock returns [ErrNoQuorum], call it again.
 // After [ErrAlreadyHeld], [Manager.Resume] takes over the lock.
 //

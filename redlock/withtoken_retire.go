@@ -125,7 +125,7 @@ func (c *chosenToken) reclaimHeir() *node.Record {
 
 // retireAttempt releases the keys of a failed attempt that may have lost their expiry. Unlike Unlock, it
 // cannot go on in the background: once the call has failed, another process may use the token, or resume
-// the lock.
+// the lock. It can therefore delay the call by half of heirTTL, even beyond [Config.NodeTimeout].
 func (c *chosenToken) retireAttempt(ctx context.Context) {
 	m := c.m
 	r := c.newRetirement()

@@ -9,8 +9,8 @@
 //
 // The nodes implement the Redis protocol and run the library's Lua scripts. They
 // use no network: the Dialer of each [redlock.Node] opens in-memory connections.
-// Each call to [New] creates separate nodes, so tests can run in parallel. See
-// example_service_test.go for a complete test.
+// Each call to [New] creates separate nodes, so tests can run in parallel. The
+// directory examples/service of the repository has the complete tests of a service.
 //
 // # Fault injection
 //

@@ -62,6 +62,8 @@ version_of() {
 
 # check_rank fails if a tag outranks a version of the root module but lacks its commit.
 # The go command selects the higher version, so users would get code that is too old.
+# A retract directive does not help, because it is read only from the highest version. If a pushed
+# tag is in the history of main and a release must wait, make pin writes versions that outrank it.
 check_rank() {
 	local version=$1 commit=${1##*-} base tag
 	if [[ $version =~ ^v0\.0\.0-[0-9]{14}- ]]; then

@@ -12,7 +12,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flockFlags are the flags that run has for the sake of flock(1).
+// flockFlags are the flags that run has for the sake of flock(1). It accepts -F, which has no effect,
+// and -x and -e, which select the default mode.
 type flockFlags struct {
 	script                           string
 	mode                             string // the last of "exclusive", "shared" and "unlock", or empty
@@ -114,6 +115,7 @@ func (f *flockFlags) parseOperands(flags *pflag.FlagSet, args []string) (operand
 	case flags.Changed("command") && len(o.argv) > 0:
 		return o, errScript
 	case flags.Changed("command"):
+		// Windows has no /bin/sh, so SHELL must be set there.
 		o.argv = []string{cmp.Or(os.Getenv("SHELL"), "/bin/sh"), "-c", f.script}
 	case len(rest) == 0 && notNumber == nil:
 		return o, errors.New("a file descriptor cannot hold a distributed lock; use NAME COMMAND")

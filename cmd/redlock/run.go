@@ -83,6 +83,8 @@ func (r *runner) execute(ctx context.Context, lock *redlock.Lock) error {
 	}
 	r.outcome = &exitError{status: status, cause: err}
 	if errors.As(err, new(*job.ExecError)) && r.flags.schedule.given() {
+		// The checks in run cannot foresee that the kernel rejects a binary. Only a later trigger can then
+		// start the run. A script or a wrapper such as nice(1) has started, even if it exits with 127.
 		return recipes.ErrNotStarted
 	}
 	return nil

@@ -36,6 +36,9 @@ type Witnesses chan string
 
 // A BalancerCheck tells an address that has failed over from one that leads to several masters in
 // turn. It compares each new master with witnesses.
+//
+// That is only a sample. It misses a balancer that keeps each client on one server, and can miss one
+// that chooses at random or serves other clients in between.
 type BalancerCheck struct {
 	Verified string // the run_id that no witness has contradicted
 	suspect  bool   // the last witnesses disagreed

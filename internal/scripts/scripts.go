@@ -35,7 +35,7 @@ var All = []string{
 	Acquire, Admit, Batch, Confirm, Extend, Look, Ping, Queue, Reader, Release, Repair, Retire, Set, Survey, Waiters,
 }
 
-// read returns a file without its comment lines, which keeps the handshake within TCP's initial window.
+// read returns a file without its comment lines, which a handshake would otherwise send to the server.
 func read(name string) string {
 	text, err := files.ReadFile(name)
 	if err != nil {

@@ -96,6 +96,9 @@ func (d *Transport) distinct(dial link.Dialer) link.Dialer {
 // A host name can move to another master, or gain one, while the old one stays a master and keeps its
 // connections. New processes would then lock on one server, and running ones on the other. Nothing on the
 // connection shows that, so the name is looked up again.
+//
+// Locks can be granted until the next lookup finds the other master. One that starts on an address that
+// has already been checked is not noticed while the addresses and the connection stay the same.
 
 var errNameMoved = errors.New("the host name now leads to another master")
 

@@ -11,6 +11,8 @@ import (
 // A barrier keeps commands in order across connections. A server may still execute what it
 // received on a connection that we gave up, even after commands on its successor. Each new
 // connection therefore starts by killing its predecessors. See [link.Result.Settles].
+//
+// Behind several proxies, as in Redis Cloud, CLIENT KILL may not reach a predecessor.
 type barrier struct {
 	predecessors []link.Server // connections that ended with commands in flight
 	failed       time.Time     // when one of them last could not be killed

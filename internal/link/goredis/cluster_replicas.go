@@ -15,6 +15,7 @@ import (
 // executeOnMaster sends a pipeline that ends with WAIT, which covers only its own connection. The
 // cluster client would send WAIT to any master, so this uses the master's client, and follows one
 // redirect itself. The handler retries what is still redirected afterwards.
+// A master's client runs only the hooks that were added through OnNewNode.
 func (t *Transport) executeOnMaster(pl *pipeline, r *route) {
 	master, err := r.cluster.MasterForKey(pl.ctx, pl.commands[0].key)
 	if err != nil {

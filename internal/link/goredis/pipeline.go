@@ -183,7 +183,8 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 }
 
 // turnedAway reports whether the client did not send a command because its pool is full or its Limiter
-// has refused. The error of a Limiter can be anything.
+// has refused. The error of a Limiter can be anything. If a hook has read the command's arguments, the
+// command counts as written, so the refusal looks like a broken connection and the call fails.
 func (t *Transport) turnedAway(c *onceCmd) bool {
 	err := c.Err()
 	if errors.Is(err, redis.ErrPoolExhausted) || errors.Is(err, redis.ErrPoolTimeout) {

@@ -12,6 +12,7 @@ import (
 // go-redis's failover clients learn of a failover from one Pub/Sub message. One that misses it keeps
 // using the old master for as long as that is reachable, where it would be granted held locks. So
 // a transport that has commands to send makes the client query its Sentinel every second.
+// The client asks only one, so the old master can still vote while that one does not know of the failover.
 
 const (
 	sentinelInterval = time.Second

@@ -14,5 +14,11 @@
 // Each of these files begins with a list, and a new case is one more entry in it.
 //
 // By default, TestTable runs a fixed selection of the cells that has every pair of entries, or with the
-// race detector an eighth of that. With -table.all, it runs all.
+// race detector an eighth of that. With -table.all, it runs all. To run some, give a pattern for each
+// part of their name:
+//
+//	go test ./internal/testing/table -table.all -run 'TestTable/readers/./cluster/client/./migration'
+//
+// If a cell fails, fix the library. Only a rare case whose fix would need a mechanism of its own may
+// become an exception.
 package table

@@ -10,7 +10,8 @@ import (
 
 // A process outside the command's group may get a stop signal from its parent, and many programs take
 // a second one as an order to abort their shutdown. The signal is therefore deferred until the process
-// is an orphan, or until the grace period ends.
+// is an orphan, or until the grace period ends. It still gets two if its parent passes the signal on and
+// exits without waiting for it. GNU timeout itself sends the signal twice.
 
 // A deferredStop is a signal that a process has yet to get.
 type deferredStop struct {

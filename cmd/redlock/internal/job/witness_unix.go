@@ -22,6 +22,7 @@ import (
 const witnessName = "job-witness"
 
 // startWitness returns the ID of the witness, or 0 if there is no shell. The witness sends its signals to seen.
+// Without a witness, every signal is forwarded.
 func startWitness(seen chan<- syscall.Signal) (pid int) {
 	var script strings.Builder
 	for _, sig := range Signals() {
