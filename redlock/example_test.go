@@ -61,21 +61,21 @@ func ExampleManager_Do() {
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
 
+	var ran bool
 	err := m.Do(ctx, "invoice:42", func(ctx context.Context, lock *redlock.Lock) error {
+		ran = true
 		fmt.Println("sending", lock.Resource()) // pass ctx to every call made here
 		return ctx.Err()
 	}, redlock.WithWait(30*time.Second))
 	switch {
-	case errors.Is(err, redlock.ErrNotHeld):
-		fmt.Println("the lock expired or was lost during the work:", err)
-	case errors.Is(err, redlock.ErrReleaseFailed):
-		fmt.Println("the function has run, but the release failed:", err)
-	case errors.Is(err, redlock.ErrTaken):
+	case !ran && errors.Is(err, redlock.ErrTaken):
 		fmt.Println("still held by another process after the wait")
-	case errors.Is(err, redlock.ErrNoQuorum):
-		fmt.Println("too few nodes replied:", err)
+	case !ran:
+		fmt.Println("the lock was not acquired:", err)
+	case errors.Is(err, redlock.ErrNotHeld):
+		fmt.Println("a lock ended during the work:", err)
 	case err != nil:
-		fmt.Println("the function has failed:", err)
+		fmt.Println("the function or the release has failed:", err)
 	}
 	// Output: sending invoice:42
 }

@@ -61,7 +61,7 @@ func TestWait_NoNotifications(t *testing.T) {
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		require.Receive(t, "the waiter's lock", won)
-		require.Between(t, "elapsed time", time.Since(begun), 0, 1300*time.Millisecond) // as README.md says
+		require.Between(t, "elapsed time", time.Since(begun), 0, 1300*time.Millisecond)
 	})
 }
 

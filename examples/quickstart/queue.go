@@ -23,7 +23,7 @@ func (s *story) queueUp(ctx context.Context) (err error) {
 		s.say("%-7s lock, err := m.Lock(ctx, %q)", name+":", resource)
 		turns = append(turns, s.wait(ctx, m))
 		if err := s.awaitWaiters(ctx, names[:i+1]); errors.Is(err, errNoQueue) && s.memory == nil {
-			s.say("Skipped: these servers refuse the queue. See \"ACL permissions\" in docs/operations.md.")
+			s.say("Skipped: these servers refuse the queue. See \"ACL permissions\" in docs/deployment.md.")
 			return nil
 		} else if err != nil {
 			return err

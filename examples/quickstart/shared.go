@@ -17,7 +17,7 @@ func (s *story) share(ctx context.Context) error {
 	alice, aliceErr := s.alice.Lock(ctx, resource, redlock.WithShared())
 	bob, bobErr := s.bob.Lock(ctx, resource, redlock.WithShared())
 	if errors.As(aliceErr, new(*redlock.ConfigError)) {
-		s.say("Skipped: these servers refuse readers. See \"ACL permissions\" in docs/operations.md.")
+		s.say("Skipped: these servers refuse readers. See \"ACL permissions\" in docs/deployment.md.")
 		return s.awaitTurn("Bob", s.wait(ctx, s.bob))
 	}
 	if err := errors.Join(aliceErr, bobErr); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// documentedACL returns the rules of the user that docs/operations.md creates.
+// documentedACL returns the rules of the user that docs/deployment.md creates.
 func documentedACL(t *testing.T) string {
 	t.Helper()
 	blocks := pages.Blocks(t, root, "acl")
@@ -54,7 +54,7 @@ func TestACL_Permissions(t *testing.T) {
 			u := &user{t: t, server: servers.Start(t, kind, servers.Options{Users: []string{rules}})}
 			require.NoError(t, u.server.Client.Set(t.Context(), "lock:held", "by somebody", 0).Err())
 			u.checkEffect("nothing", "")
-			requireNoDenials(t, u.server, "client|setinfo") // docs/operations.md calls this one harmless
+			requireNoDenials(t, u.server, "client|setinfo") // docs/troubleshooting.md calls this one harmless
 			for _, row := range rows {
 				for _, command := range pages.Spans(row[0]) {
 					u.acl("-" + command)

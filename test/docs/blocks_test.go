@@ -107,20 +107,13 @@ func runShell(t *testing.T, line string) error {
 	switch {
 	case words[0] == "make":
 		line = "make -n " + words[1]
-	case program == "go get", words[0] == "import":
-		wanted = strings.Trim(words[len(words)-1], `"`)
-		line = "go list " + wanted
-	case program == "go test" && len(words) > 2:
+	case program == "go test":
 		wanted = "Test" // at least one test matches
 		line = strings.Replace(line, " -run ", " -list ", 1)
-	case program == "go test":
-		wanted = "PASS"
 	case program == "go install":
 		line = fmt.Sprintf(`export GOBIN=%q; %s && "$GOBIN"/redlock --help`, t.TempDir(), line)
 	case strings.HasPrefix(line, "REDLOCK_NODES="):
 		line += `; printf %s "$REDLOCK_NODES"`
-	case program == "go doc": // it looks up every module in the graph, which no build has downloaded
-		line = fmt.Sprintf("GOPROXY=%q go list -m all >/dev/null && %s", os.Getenv("GOPROXY"), line)
 	case program != "go run":
 		return errors.New("runShell cannot check this kind of command")
 	}
@@ -142,12 +135,12 @@ func runShell(t *testing.T, line string) error {
 	return nil
 }
 
-// The manual has no block in a language that this package does not check. A new language needs a
-// new test.
+// The manual has no block in a language that no test checks. A new language needs a new test.
+// Blocks of sh set up a new module, so TestInstall in test/release runs them.
 func TestBlocks_Languages(t *testing.T) {
 	t.Parallel()
 	const diagram = "text"
-	checked := []string{"acl", "conf", "go", "redis", "wire", "yaml", pages.Indented}
+	checked := []string{"acl", "conf", "console", "go", "redis", "sh", "wire", "yaml", pages.Indented}
 	for _, page := range pages.Read(t, root) {
 		for _, block := range page.Blocks() {
 			if block.Language != diagram && !slices.Contains(checked, block.Language) {

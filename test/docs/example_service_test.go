@@ -10,30 +10,7 @@ import (
 	"github.com/alicebob/miniredis/v2"
 
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/redlocktest"
 )
-
-func Example_errors() {
-	// Setup: a lock that is held.
-	q, startErr := redlocktest.Start(1)
-	if startErr != nil {
-		log.Fatal(startErr)
-	}
-	defer q.Close()
-	ctx, m := context.Background(), q.Manager
-	if _, err := m.TryLock(ctx, "report"); err != nil {
-		log.Fatal(err)
-	}
-
-	_, err := m.TryLock(ctx, "report")
-	switch {
-	case errors.Is(err, redlock.ErrTaken): // never err == redlock.ErrTaken
-		fmt.Println("busy")
-	case err != nil:
-		fmt.Println("acquire failed:", err)
-	}
-	// Output: busy
-}
 
 func Example_miniredis() {
 	// Setup: what a test gets from miniredis.RunT and t.Context.

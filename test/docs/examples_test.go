@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// Every Go block of the manual is the body of an Example, without its setup and its output.
-// The Examples that need other libraries are in this package.
+// Every Go block of the manual is the body of an Example, without its setup and its output, or a part of
+// examples/service. The Examples that need other libraries are in this package. TestInstall in
+// test/release runs the README's program.
 func TestExamples_GoBlocks(t *testing.T) {
 	t.Parallel()
 	example := regexp.MustCompile(
@@ -21,9 +23,17 @@ func TestExamples_GoBlocks(t *testing.T) {
 			bodies = append(bodies, strings.TrimSpace(strings.ReplaceAll("\n"+match[1], "\n\t", "\n")))
 		}
 	}
-	for _, block := range pages.Blocks(t, root, "go") {
-		if !slices.Contains(bodies, block.Text) {
-			t.Errorf("%s:%d: no Example has this body:\n\n%s", block.Page, block.Line, block.Text)
+	var service string
+	for _, file := range glob(t, "examples/service/*.go") {
+		service += readFile(t, file)
+	}
+	blocks := pages.Blocks(t, root, "go")
+	require.Equal(t, "the first Go block is a program", strings.HasPrefix(blocks[0].Text, "package main\n"), true)
+	for _, block := range blocks[1:] {
+		indented := regexp.MustCompile(`(?m)^.`).ReplaceAllString(block.Text, "\t$0")
+		inService := strings.Contains(service, "\n"+block.Text+"\n") || strings.Contains(service, "\n"+indented+"\n")
+		if !slices.Contains(bodies, block.Text) && !inService {
+			t.Errorf("%s:%d: no Example and no part of the service is:\n\n%s", block.Page, block.Line, block.Text)
 		}
 	}
 }

@@ -41,30 +41,77 @@ func TestReferences_Names(t *testing.T) {
 	}
 }
 
-// Every relative link leads to a file, and to a heading if it has an anchor.
+// markdown returns the manual and all other Markdown files.
+func markdown(t *testing.T) []pages.Page {
+	t.Helper()
+	var all []pages.Page
+	for _, name := range glob(t, "*.md", "docs/*.md", "test/*/*.md") {
+		all = append(all, pages.Page{Name: name, Text: readFile(t, name)})
+	}
+	return all
+}
+
+// Every relative link leads to a file, and to a heading if it has an anchor. Every link to the
+// reference leads to a package of this project, and to a name in it.
 func TestReferences_Links(t *testing.T) {
 	t.Parallel()
-	all := pages.Read(t, root)
-	anchors := make(map[string][]string) // by page
+	const reference = "https://pkg.go.dev/github.com/redlock-go/redlock/"
+	all := markdown(t)
+	anchors := make(map[string][]string) // by page or package
 	for _, page := range all {
 		anchors[page.Name] = page.Anchors()
 	}
-	require.Equal(t, "the README has links", len(all[0].Links()) > 0, true)
+	declaration := regexp.MustCompile(`(?m)^(?:func|type) (\w+)`)
+	for _, api := range strings.Split("\n"+readFile(t, "api.txt"), "\npackage ")[1:] {
+		pkg, _, _ := strings.Cut(api, " ")
+		for _, match := range declaration.FindAllStringSubmatch(api, -1) {
+			anchors[pkg] = append(anchors[pkg], match[1])
+		}
+	}
+	checked := 0
 	for _, page := range all {
 		for _, link := range page.Links() {
-			if strings.Contains(link, "://") {
+			name, anchor, _ := strings.Cut(link, "#")
+			target := path.Join(path.Dir(page.Name), name)
+			switch {
+			case name == "":
+				target = page.Name
+			case strings.HasPrefix(name, reference):
+				target = strings.TrimPrefix(name, reference)
+			case strings.Contains(name, "://"):
 				continue
 			}
-			name, anchor, _ := strings.Cut(link, "#")
-			target := page.Name
-			if name != "" {
-				target = path.Join(path.Dir(page.Name), name)
-			}
+			checked++
 			if !exists(target) || anchor != "" && !slices.Contains(anchors[target], anchor) {
 				t.Errorf("%s: the link to %s is broken", page.Name, link)
 			}
 		}
 	}
+	require.Equal(t, "there are more than 100 links", checked > 100, true)
+}
+
+// Every page that a message or a comment names exists, and has the section that is quoted before it.
+func TestReferences_Messages(t *testing.T) {
+	t.Parallel()
+	mention := regexp.MustCompile(`(?:"([A-Z][\w ]+)\\?" (?:in|of) )?\b(docs/\w+\.md|CONTRIBUTING\.md)`)
+	sections := 0
+	for _, file := range glob(t, "Makefile", "scripts/*.sh", "*/*.go", "*/*/*.go", "*/*/*/*.go", "cmd/*/*/*/*.go") {
+		if strings.HasPrefix(file, "internal/testing/pages/") { // its test has pages of its own
+			continue
+		}
+		for _, match := range mention.FindAllStringSubmatch(readFile(t, file), -1) {
+			section, page := match[1], match[2]
+			if !exists(page) {
+				t.Errorf("%s names %s, which does not exist", file, page)
+			} else if section != "" {
+				sections++
+				if !strings.Contains(readFile(t, page), "# "+section+"\n") {
+					t.Errorf("%s names the section %q, which %s lacks", file, section, page)
+				}
+			}
+		}
+	}
+	require.Equal(t, "at least five sections are named", sections >= 5, true)
 }
 
 // Every Go file that the guides for contributors name exists, in package redlock or at that path.

@@ -27,8 +27,6 @@ var declared = map[string]string{
 		"generate func() (string, error)",
 	"bsm/redislock": "locker *redislock.Client, lock *redislock.Lock, strategy redislock.RetryStrategy",
 	"Equivalent":    "m *redlock.Manager, lock *redlock.Lock, uris []string",
-	"API": "m *redlock.Manager, lock *redlock.Lock, resource, prefix string, d time.Duration, " +
-		"fn func(context.Context, *redlock.Lock) error, logger *slog.Logger, hooks redlock.Hooks, t testing.TB",
 }
 
 const imports = `package cells
@@ -36,8 +34,6 @@ const imports = `package cells
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"testing"
 	"time"
 
 	"github.com/bsm/redislock"
@@ -46,7 +42,6 @@ import (
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/redlocktest"
 )
 
 var (
@@ -54,12 +49,11 @@ var (
 	_ = redislock.New
 	_ = redsync.New
 	_ = goredis.NewPool
-	_ = redlocktest.New
 	_ redsyncredis.Pool
 )
 `
 
-// Every code span in the migration tables and in the guide's API overview compiles.
+// Every code span in the migration tables compiles.
 func TestTables_Compile(t *testing.T) {
 	t.Parallel()
 	var functions []string

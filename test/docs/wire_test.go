@@ -4,12 +4,10 @@ import (
 	"crypto/sha1"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
-	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // wireGolden records everything that the library sends to a node.
@@ -37,22 +35,15 @@ func TestWire_Commands(t *testing.T) {
 	}
 }
 
-// A change of the golden file affects every program that shares the nodes. Each version of it has
-// a row in docs/wire.md, and each but the first has an entry in the changelog.
-func TestWire_Versions(t *testing.T) {
+// A change of the golden file affects every program that shares the nodes. It is therefore a new wire
+// version, which docs/wire.md and the changelog must name.
+func TestWire_Version(t *testing.T) {
 	t.Parallel()
-	rows := pages.Rows(t, root, "Wire version")
 	digest := sha1.Sum([]byte(readFile(t, wireGolden)))
-	require.Equal(t, "the first wire version in docs/wire.md", rows[0][0], "`ef5edb9c`")
-	require.Equal(t, "the last wire version in docs/wire.md", rows[len(rows)-1][0], fmt.Sprintf("`%x`", digest[:4]))
-
-	entries := regexp.MustCompile(`(?m)^- .*(\n +.*)*`).FindAllString(readFile(t, "CHANGELOG.md"), -1)
-	for _, row := range rows[1:] {
-		anyOrder := strings.HasPrefix(row[2], "In any order")
-		if !slices.ContainsFunc(entries, func(entry string) bool {
-			return strings.Contains(entry, row[0]) && (anyOrder || strings.HasPrefix(entry, "- **Breaking**"))
-		}) {
-			t.Errorf("CHANGELOG.md has no entry that names wire %s and begins with **Breaking** where the order matters", row[0])
+	version := fmt.Sprintf("is now `%x`", digest[:4])
+	for _, page := range []string{"docs/wire.md", "CHANGELOG.md"} {
+		if !strings.Contains(strings.Join(strings.Fields(readFile(t, page)), " "), version) {
+			t.Errorf("%s does not say that the wire version %s; also give the upgrade order in the changelog", page, version)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestServer_ModuleArguments(t *testing.T) {
 // With the documented ACL on Redis 6.0, a master votes and a writable replica does not.
 func TestServer_WritableReplica(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/deployment.md")
 	require.NoError(t, err)
 	match := regexp.MustCompile(`ACL SETUSER (locker .*)`).FindSubmatch(page)
 	if match == nil {

@@ -18,7 +18,8 @@ const (
 	oldCommit = "216a9f7"
 )
 
-// Every published module installs from a git URL and compiles, with and without tags.
+// Every published module installs from a git URL and compiles, with and without tags. The first steps of
+// the README and of the guide work in a new module.
 func TestInstall(t *testing.T) {
 	t.Parallel()
 	versions.RequireHistory(t)
@@ -35,6 +36,8 @@ func TestInstall(t *testing.T) {
 		for _, dir := range dirs {
 			install(repo, dir)
 		}
+		followREADME(repo)
+		followGuide(repo)
 	})
 
 	// After `make pin`, a user who has a stray tag of the root module is upgraded from it.

@@ -87,7 +87,7 @@ const keyPrefix = "lock:"
 func documentedACL(t *testing.T) []string {
 	rules := strings.Fields(pages.Blocks(t, root, "acl")[0].Text)
 	for _, row := range pages.Rows(t, root, "Feature", "Additional permissions") {
-		if row[0] == "`WithShared`" || row[0] == "Redis Cluster" {
+		if row[0] == "Readers (`WithShared`)" || row[0] == "Redis Cluster" {
 			rules = append(rules, strings.Fields(pages.Spans(row[1])[0])...)
 		}
 	}

@@ -48,7 +48,7 @@ var exceptions = []exception{
 		func(r *run, v violation) bool { return r.isDivided(v.call) && r.hasContender(v.caller) },
 	},
 	{
-		"While the deciding node reconnects, the lock is not repaired", []string{trueErrors},
+		"While that node reconnects, the lock is not repaired", []string{trueErrors},
 		func(r *run, v violation) bool {
 			// A server that holds back writes accepts one new connection after another.
 			hangs := strings.HasPrefix(r.event.name, "hang") && v.call.to < r.eventTime.to

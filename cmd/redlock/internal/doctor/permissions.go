@@ -15,9 +15,10 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-const grantACL = `grant the "ACL permissions" of docs/operations.md, with a key pattern that matches key_prefix`
+const grantACL = `grant the "ACL permissions" of docs/deployment.md, with a key pattern that matches key_prefix`
 
 // checkPermissions performs the library's operations through m, which has only the node n and no restart guard.
+// On a cluster, the result is a sample, because each lock reaches only the master of its slot.
 func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Config, n node) verdict {
 	if err := exercise(ctx, m); err != nil {
 		return failure(err, "check that the server accepts writes, and "+grantACL)
@@ -64,7 +65,7 @@ func (n *node) checkGuard(ctx context.Context, cfg redlock.Config) {
 	case n.masters[0].clustered():
 		n.permissions = verdict{Failed, detail, "remove restart_guard, and set the node's replicas"}
 	case strings.Contains(detail, "the TTL exceeds"):
-		n.permissions = verdict{Failed, detail, `follow "Raising the guard" in docs/operations.md`}
+		n.permissions = verdict{Failed, detail, `follow "Raising the guard" in docs/deployment.md`}
 	default:
 		n.permissions = verdict{Failed, detail, "grant +eval +info ~redlock:{fence} +hget +hmget +hset +time"}
 	}

@@ -1,7 +1,6 @@
 package docs_test
 
 import (
-	"fmt"
 	"regexp"
 	"strings"
 	"testing"
@@ -9,30 +8,28 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/pages"
 )
 
-// The runbook and the package comment say what to do about each sentinel error.
-func TestRunbook_Sentinels(t *testing.T) {
+// The manual says what to do about each sentinel error.
+func TestTroubleshooting_Sentinels(t *testing.T) {
 	t.Parallel()
 	core, _, _ := strings.Cut(readFile(t, "api.txt"), "\npackage redlocktest ")
 	sentinels := regexp.MustCompile(`(?m)^\t(Err\w+) `).FindAllStringSubmatch(core, -1)
 	if len(sentinels) < 9 {
 		t.Fatalf("sentinel errors in api.txt = %q, want at least 9", sentinels)
 	}
-	for file, entry := range map[string]string{
-		"docs/runbook.md": "(?m)^\\| `%s`.*\\| *\\w[^|]*\\|$",
-		"redlock/doc.go":  `// +- \[%s\]: [^.]+\.\s[^-]*\w`,
-	} {
-		text := readFile(t, file)
-		for _, sentinel := range sentinels {
-			if !regexp.MustCompile(fmt.Sprintf(entry, sentinel[1])).MatchString(text) {
-				t.Errorf("%s does not say what to do about %s", file, sentinel[1])
-			}
+	actions := make(map[string]string)
+	for _, row := range pages.Rows(t, root, "Error", "Meaning", "Action") {
+		actions[strings.Trim(row[0], "`")] = row[2]
+	}
+	for _, sentinel := range sentinels {
+		if actions[sentinel[1]] == "" {
+			t.Errorf("docs/troubleshooting.md does not say what to do about %s", sentinel[1])
 		}
 	}
 }
 
-// The runbook quotes error messages verbatim, so that a search finds them. An ellipsis stands
+// The manual quotes errors and log messages verbatim, so that a search finds them. An ellipsis stands
 // for a part that varies.
-func TestRunbook_Quotes(t *testing.T) {
+func TestTroubleshooting_Quotes(t *testing.T) {
 	t.Parallel()
 	var files strings.Builder
 	for _, file := range glob(t,
@@ -45,11 +42,11 @@ func TestRunbook_Quotes(t *testing.T) {
 	concatenation := regexp.MustCompile(`" \+\s+"`)
 	source := concatenation.ReplaceAllString(files.String(), "")
 	serverCode := regexp.MustCompile(`^[A-Z]+$`)
-	for _, row := range pages.Rows(t, root, "the cause says") {
+	for _, row := range append(pages.Rows(t, root, "The cause says"), pages.Rows(t, root, "Message", "Action")...) {
 		for _, quote := range pages.Spans(row[0]) {
 			for part := range strings.SplitSeq(quote, "…") {
 				if !serverCode.MatchString(quote) && !strings.Contains(source, strings.TrimSpace(part)) {
-					t.Errorf("docs/runbook.md: no error contains %q", quote)
+					t.Errorf("docs/troubleshooting.md: no message contains %q", quote)
 				}
 			}
 		}
