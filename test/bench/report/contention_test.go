@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +22,7 @@ func BenchmarkContention(b *testing.B) { writeSection(b, contentionSection(b)) }
 
 var (
 	contenders = []int{2, 8, 32, 128}
+	tabulated  = []int{8, 128} // the plot has the others too
 	setUps     = []struct {
 		name    string
 		nodes   int
@@ -64,7 +67,7 @@ func contentionSection(b *testing.B) string {
 	if b.Failed() {
 		b.FailNow()
 	}
-	if err := os.WriteFile("../../../docs/contention.svg", []byte(plotContention(all)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(root, "docs/contention.svg"), []byte(plotContention(all)), 0o644); err != nil {
 		b.Fatal(err)
 	}
 	return render(b, contentionTemplate, map[string]any{
@@ -78,12 +81,15 @@ func longestWait(r bench.CrowdResult) float64 { return r.LongestWait.Seconds() *
 
 func (c curves) addRows(rows *table, setUp string) {
 	for i, clients := range contenders {
+		if !slices.Contains(tabulated, clients) {
+			continue
+		}
 		cell := func(format string, figure func(bench.CrowdResult) float64) string {
 			var parts []string
 			for _, curve := range c {
 				parts = append(parts, fmt.Sprintf(format, figure(curve[i])))
 			}
-			return strings.Join(parts, " / ")
+			return strings.Join(parts, "/")
 		}
 		rows.add(fmt.Sprint(setUp, " | ", clients), "%s | %s | %s | %s",
 			cell("%.0f", perSecond), cell("%.1f", func(r bench.CrowdResult) float64 { return r.Requests }),
@@ -94,7 +100,6 @@ func (c curves) addRows(rows *table, setUp string) {
 func semaphoreRows(b *testing.B) (rows table) {
 	for _, crowd := range []bench.Crowd{
 		{Permits: 10, Clients: 10, Callers: 2, Hold: 100 * time.Millisecond},
-		{Permits: 100, Clients: 1, Callers: 200, Hold: 100 * time.Millisecond},
 		{Permits: 100, Clients: 10, Callers: 20, Hold: 100 * time.Millisecond},
 		{Permits: 100, Clients: 200, Callers: 1, Hold: 100 * time.Millisecond},
 		{Permits: 1000, Clients: 10, Callers: 200, Hold: time.Second},

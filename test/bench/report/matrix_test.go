@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/test/bench/matrix"
 )
@@ -13,20 +14,25 @@ import (
 var matrixTemplate string
 
 // BenchmarkMatrix regenerates only the section on distant servers. It writes the section
-// even if a cell fails.
+// even if a cell fails, which is when another library gets a valid lock and redlock does not,
+// or when a warm acquire of redlock takes more than one round trip.
 func BenchmarkMatrix(b *testing.B) { writeSection(b, matrixSection(b)) }
+
+// minPublishedRTT leaves out the rows that mostly show the overhead of the relay.
+const minPublishedRTT = 10 * time.Millisecond
 
 func matrixSection(b *testing.B) string {
 	var rows table
 	for _, row := range matrix.Run(b) {
-		if typical := row.TTL == 0 && row.TLS == (row.Nodes > 1); !typical {
+		typical := row.TTL == 0 && row.TLS == (row.Nodes > 1)
+		if !typical || row.RTT < minPublishedRTT {
 			continue
 		}
 		transport := "TCP"
 		if row.TLS {
 			transport = "TLS"
 		}
-		name := fmt.Sprintf("%d ms | %d | %s", row.RTT.Milliseconds(), row.Nodes, transport)
+		name := fmt.Sprintf("%d ms | %d, %s", row.RTT.Milliseconds(), row.Nodes, transport)
 		for _, cell := range row.Cells {
 			rows.add(name, "%s", formatCell(cell))
 		}
@@ -48,5 +54,5 @@ func formatCell(cell *matrix.Cell) string {
 		}
 		phases = append(phases, text)
 	}
-	return strings.Join(phases, " / ")
+	return strings.Join(phases, "/")
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	_ "embed"
+	"fmt"
 	"testing"
 
 	"github.com/redlock-go/redlock/test/bench"
@@ -27,21 +28,17 @@ func deploymentsSection(b *testing.B) string {
 		b.FailNow()
 	}
 	var rows table
-	rows.add("`redlock.Client`, one server | 1", "p50 relative to bsm/redislock | %.2f", d.ClientLatency)
-	rows.add("`redlock.Client`, one server | 64", "throughput relative to bsm/redislock | %.2f", d.ClientThroughput)
-	rows.add("Cluster of three shards | 64", "throughput relative to redsync | %.2f", d.Cluster)
-	rows.add("Five nodes with a restart guard | 64", "throughput relative to no guard | %.2f", d.Guard)
+	rows.add("Existing client, one server, 1 caller", "Latency relative to bsm/redislock | %.2f", d.ClientLatency)
+	rows.add("The same, 64 callers", "Throughput relative to bsm/redislock | %.2f", d.ClientThroughput)
+	rows.add("Cluster of three shards, 64 callers", "Throughput relative to redsync | %.2f", d.Cluster)
+	rows.add("Restart guard, 64 callers", "Throughput relative to no guard | %.2f", d.Guard)
 	return render(b, deploymentsTemplate, map[string]any{"Rows": rows})
 }
 
 func recipesSection(b *testing.B) string {
 	r := bench.MeasureRecipes(b)
-	var rows table
-	rows.add("Plain handoff", "%.1f |", r.HandOff.Seconds()*1000)
-	rows.add("Graceful change of leader", "%.1f | %.2f handoffs", r.LeaderChange.Seconds()*1000, r.LeaderChangeRatio())
-	rows.add("Acquire one free resource", "%.1f |", r.OneResource.Seconds()*1000)
-	rows.add("Acquire ten free resources", "%.1f | %.2f round trips", r.TenResources.Seconds()*1000, r.GroupRoundTrips())
 	return render(b, recipesTemplate, map[string]any{
-		"Rows": rows, "RTT": bench.RecipeRTT.Milliseconds(), "Samples": bench.RecipeSamples,
+		"LeaderChange": fmt.Sprintf("%.2f", r.LeaderChangeRatio()), "Group": fmt.Sprintf("%.2f", r.GroupRoundTrips()),
+		"RTT": bench.RecipeRTT.Milliseconds(), "Samples": bench.RecipeSamples,
 	})
 }

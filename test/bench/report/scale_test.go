@@ -37,7 +37,7 @@ func renewed(b *testing.B) (rows table) {
 			ours, theirs = cpuTime()-ours, ofServers(b, q, "used_cpu_user", "used_cpu_sys")-theirs
 			heap, memory = bench.Heap()-heap, ofServers(b, q, "used_memory")-memory
 			mean, percent := bench.Mean(perSecond), 100/heldFor.Seconds()
-			rows.add(n, "%d | %.0f | %.2f | %.0f%% | %d B | %.0f%% | %.0f B", bench.Lost(locks), mean,
+			rows.add(n, "%d | %.2f | %.0f%% | %d | %.0f%% | %.0f", bench.Lost(locks),
 				float64(slices.Max(perSecond))/mean, ours.Seconds()*percent, heap/n, theirs*percent, memory/float64(n*bench.Nodes))
 			b.Log(rows[len(rows)-1])
 		})

@@ -1,23 +1,33 @@
 package report
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 	"text/template"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
+
+const (
+	root     = "../../.." // of the repository
+	pageFile = "docs/benchmarks.md"
+)
+
+// writePage replaces the page, and draws its chart again.
+func writePage(b *testing.B, text string) {
+	require.NoError(b, os.WriteFile(filepath.Join(root, pageFile), []byte(text), 0o644))
+	require.NoError(b, os.WriteFile(filepath.Join(root, chartFile), []byte(chart(b)), 0o644))
+}
 
 // writeSection updates one section of the page and keeps the others.
 func writeSection(b *testing.B, section string) {
-	const path = "../../../docs/benchmarks.md"
-	old, err := os.ReadFile(path)
-	if err != nil {
-		b.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(replaceSection(string(old), section)), 0o644); err != nil {
-		b.Fatal(err)
-	}
+	old, err := os.ReadFile(filepath.Join(root, pageFile))
+	require.NoError(b, err)
+	writePage(b, replaceSection(string(old), section))
 }
 
 // replaceSection replaces the part of doc that has the heading of section, or appends section.
@@ -32,9 +42,7 @@ func replaceSection(doc, section string) string {
 
 // render executes a template with data and a description of the machine.
 func render(b *testing.B, source string, data map[string]any) string {
-	data["Cores"] = runtime.NumCPU()
-	data["Processor"] = processor()
-	data["Go"] = runtime.Version()
+	data["Machine"] = fmt.Sprintf("%d cores of %s with %s", runtime.NumCPU(), processor(), runtime.Version())
 	var text strings.Builder
 	if err := template.Must(template.New("").Parse(source)).Execute(&text, data); err != nil {
 		b.Fatal(err)

@@ -19,25 +19,25 @@ const readerManagers = 32
 
 func sharedSection(b *testing.B) string {
 	var rows table
-	for _, nodes := range []int{1, bench.Nodes} {
-		for _, c := range []struct {
-			readers int
-			hold    time.Duration
-		}{
-			{10, 20 * time.Millisecond}, {32, 20 * time.Millisecond},
-			{100, 50 * time.Millisecond}, {1000, 300 * time.Millisecond},
-		} {
-			name := fmt.Sprint(nodes, " | ", c.readers, " | ", c.hold)
-			for writers := range 2 {
-				b.Run(fmt.Sprint(name, " | ", writers), func(b *testing.B) {
-					r := bench.Crowd{
-						Library: bench.SharedLibrary(writers, readerManagers),
-						Clients: writers + c.readers, Permits: c.readers, Nodes: nodes, Hold: c.hold,
-					}.Measure(b)
-					rows.add(name, "%.0f | %.1f | %d | %.0f", r.PerSecond, r.Requests, r.ServerTime.Microseconds(), longestWait(r))
-				})
-			}
+	for _, c := range []struct {
+		readers int
+		hold    time.Duration
+	}{{10, 20 * time.Millisecond}, {100, 50 * time.Millisecond}, {1000, 300 * time.Millisecond}} {
+		var results [2]bench.CrowdResult // by the number of writers
+		for writers := range results {
+			b.Run(fmt.Sprint(c.readers, "/", writers), func(b *testing.B) {
+				results[writers] = bench.Crowd{
+					Library: bench.SharedLibrary(writers, readerManagers),
+					Clients: writers + c.readers, Permits: c.readers, Nodes: bench.Nodes, Hold: c.hold,
+				}.Measure(b)
+			})
 		}
+		alone, mixed := results[0], results[1]
+		rows.add(c.readers, "%v", c.hold)
+		rows.add(c.readers, "%.0f (%.0f)", alone.PerSecond, mixed.PerSecond)
+		rows.add(c.readers, "%.1f (%.1f)", alone.Requests, mixed.Requests)
+		rows.add(c.readers, "%d (%d)", alone.ServerTime.Microseconds(), mixed.ServerTime.Microseconds())
+		rows.add(c.readers, "%.0f (%.0f)", longestWait(alone), longestWait(mixed))
 	}
 	if b.Failed() {
 		b.FailNow()
