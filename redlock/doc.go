@@ -1,6 +1,17 @@
-// Package redlock implements the [Redlock algorithm], a distributed lock that
-// provides mutual exclusion on a quorum of independent Redis nodes. A [Node] is
-// a server, a Sentinel-managed master or a whole Redis Cluster.
+// Package redlock provides distributed locks on Redis and Valkey, on one server or, with the
+// [Redlock algorithm], on a quorum of independent servers.
+//
+// Most programs need only these six things:
+//
+//   - [Open] or [New] creates a [Manager], which the whole process shares.
+//   - [Manager.Do] waits for a lock, renews it while a function runs, and releases it.
+//   - [Manager.TryLock] and [Manager.Lock] return a [Lock] that you release yourself. It is not renewed.
+//   - [WithWait] limits the wait for a lock, and [WithShared] acquires it as one of many readers.
+//   - [ErrTaken] means that the lock has another holder, [ErrNoQuorum] that too few servers replied, and
+//     [ErrNotHeld] that your lock has ended. Test for them with [errors.Is].
+//   - [Manager.Close] releases all locks at shutdown.
+//
+// For example:
 //
 //	m, err := redlock.Open("redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3")
 //	...
@@ -8,74 +19,28 @@
 //		return send(ctx, 42) // ctx is canceled if the lock is lost
 //	})
 //
+// The [guide] builds a whole service. Package [github.com/redlock-go/redlock/recipes] has scheduled jobs, leader
+// election and semaphores, and package [github.com/redlock-go/redlock/redlocktest] has in-memory servers for tests.
+//
 // # Limits
 //
-// A lock is a lease: it expires unless it is renewed. Mutual exclusion can fail
-// in these cases:
-//
-//   - The holder is suspended, for example by a GC pause, between checking the
-//     lock and acting on it. No lease can stop it from acting after the expiry.
-//   - A node's clock jumps forward, or clock drift exceeds [Config.DriftFactor],
-//     so that keys expire early.
-//   - A node restarts without its data and grants a held lock again.
-//     [Config.RestartGuard], which is off by default, quarantines such nodes.
-//   - Sentinel or a cluster promotes a replica that has not received the lock.
-//     See [Node.Replicas].
-//   - A node evicts the lock because its maxmemory-policy is not noeviction.
-//
-// If correctness depends on the lock, request fencing tokens with [WithFence]
-// and have the protected resource reject stale ones.
-//
-// # Acquiring a lock
-//
-// Create a [Manager] with [Open] or [New], share it within the process, and call
-// [Manager.Close] on shutdown. [Manager.Do] acquires a lock, renews it while a
-// function runs, and releases it. To manage a lock yourself, use
-// [Manager.TryLock], which fails if the lock is held, or [Manager.Lock], which
-// waits for it. Waiters are served in order, across processes. With [WithShared],
-// any number of readers hold a lock together.
-//
-// A Manager sends each request to all nodes concurrently and returns as soon as
-// the replies decide the outcome. A lock is acquired when a quorum, more than
-// half of the configured nodes, grants it within its validity period. Once a
-// quorum has agreed, the call does not wait for slow or unreachable nodes.
+// A lock is a lease: it expires unless it is renewed. There can be two holders if one of them is paused
+// beyond that expiry, if a clock jumps, or if servers lose the lock through a restart, a failover or eviction.
+// If correctness depends on the lock, request fencing tokens with [WithFence], and have the protected
+// resource reject stale ones. The page on [safety] lists each failure and its remedy.
 //
 // # Validity
 //
-// The holder computes the end of the validity period locally:
+// A lock is acquired when more than half of the configured nodes grant it in time. A [Node] is a server,
+// a Sentinel-managed master or a whole Redis Cluster. The holder computes the end of the validity locally:
 //
 //	until = start + ttl - (DriftFactor*ttl + 2ms) - Margin
 //
 // Here start is the time just before the first request is sent, and the term in
-// parentheses allows for clock drift. When the period ends, [Lock.Valid] returns
+// parentheses allows for clock drift. When the validity ends, [Lock.Valid] returns
 // false and [Lock.Done] is closed, even if the network is down.
 //
-// # Errors
-//
-// Test for these errors with [errors.Is]:
-//
-//   - [ErrTaken]: another owner holds the lock. Retry later or skip the work.
-//   - [ErrAlreadyHeld]: the call is nested in its own lock, or the lock has the
-//     token passed to [WithToken]. Do not nest, or call [Manager.Resume].
-//   - [ErrNoQuorum]: too few nodes replied to decide the outcome. Check the
-//     nodes; the error lists those that failed and why.
-//   - [ErrExpired]: the lock expired before it was extended or released. Stop
-//     the work. Use a longer TTL, or [Manager.Do] for automatic renewal.
-//   - [ErrLost]: a quorum no longer stores the lock, because it was deleted or
-//     nodes lost their data. Stop the work.
-//   - [ErrReleased]: the lock was released or its Manager was closed. No action
-//     is needed.
-//   - [ErrNotHeld]: each of the previous three errors matches it, as does that of
-//     a Resume that finds no lock. Stop the work, or acquire the lock again.
-//   - [ErrReleaseFailed]: the function of Do ran, but the release failed. Do not
-//     repeat the work unless the function has failed too.
-//   - [ErrNoExpiry]: a lock acquired with [WithNoExpiry] cannot be extended.
-//     Remove the call.
-//   - [ErrClosed]: the Manager is closed. Keep it open until shutdown.
-//
-// Use [errors.As] for details: a [*QuorumError] holds the vote counts, a
-// [*NodeError] describes the failure of one node, and a [*ConfigError] names an
-// invalid setting or argument.
-//
 // [Redlock algorithm]: https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/
+// [guide]: https://github.com/redlock-go/redlock/blob/main/docs/guide.md
+// [safety]: https://github.com/redlock-go/redlock/blob/main/docs/safety.md
 package redlock
