@@ -217,7 +217,7 @@ func ExampleLock_Detach() {
 	}
 	defer worker.Close(ctx)
 
-	lock, err := m.TryLock(ctx, "import", redlock.WithTTL(time.Minute)) // must cover the handoff
+	lock, err := m.TryLock(ctx, "import", redlock.WithTTL(time.Minute)) // the worker must resume within this TTL
 	if err != nil {
 		fmt.Println("acquire failed:", err)
 		return

@@ -2,18 +2,27 @@ package main
 
 import (
 	"context"
+	"errors"
 	"sync"
 )
+
+var errNoInvoice = errors.New("no such invoice")
 
 // A ledger is what the locks protect. In a real service, it is a database and a payment provider.
 // Its methods return when their context is canceled.
 type ledger interface {
+	// IsPaid returns errNoInvoice if the invoice does not exist.
 	IsPaid(ctx context.Context, invoice int) (bool, error)
+
+	// Pay should give the provider the invoice as an idempotency key. A lock can be lost,
+	// and a payment that was canceled for that reason can still take effect.
 	Pay(ctx context.Context, invoice int) error
+
+	// SendReminders sends all that are due, so it makes up for a run that was interrupted.
 	SendReminders(ctx context.Context) error
 }
 
-// A memoryLedger stands in for a real ledger. Each process has its own.
+// A memoryLedger stands in for a real ledger. It has the invoices 1 to 1000, and each process has its own.
 type memoryLedger struct {
 	mu        sync.Mutex
 	payments  map[int]int // by invoice; more than one is the mistake that the lock prevents
@@ -25,6 +34,9 @@ func newMemoryLedger() *memoryLedger {
 }
 
 func (l *memoryLedger) IsPaid(_ context.Context, invoice int) (bool, error) {
+	if invoice < 1 || invoice > 1000 {
+		return false, errNoInvoice
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.payments[invoice] > 0, nil

@@ -1,5 +1,5 @@
-// Service is a small HTTP service that pays invoices. Any number of its instances can run at once,
-// because each request holds the lock of its invoice. docs/guide.md explains the code.
+// Service is a small HTTP service that pays invoices. Each request holds the lock of its invoice,
+// so several instances can work on one database. docs/guide.md explains the code.
 //
 //	go run ./examples/service
 //	curl -X POST localhost:8080/invoices/42/pay
@@ -22,7 +22,6 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 	"time"
 
@@ -30,15 +29,14 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// gracePeriod is how long the requests in progress may take at shutdown.
+// gracePeriod is how long the work in progress may take at shutdown.
 const gracePeriod = 20 * time.Second
 
 func main() {
 	logger := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, logger)
-	stop()
-	if err != nil {
+	context.AfterFunc(ctx, stop) // a second signal ends the process at once
+	if err := run(ctx, logger); err != nil {
 		logger.Error("the service has failed", "error", err)
 		os.Exit(1)
 	}
@@ -50,13 +48,13 @@ func run(ctx context.Context, logger *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	m, err := newManager(ctx, nodes, logger)
-	if err != nil {
-		return err
-	}
 	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))
 	if err != nil {
 		return err
+	}
+	m, err := newManager(ctx, nodes, logger)
+	if err != nil {
+		return errors.Join(err, listener.Close())
 	}
 	logger.Info("listening", "addr", listener.Addr())
 	s := &service{locks: m, ledger: newMemoryLedger(), logger: logger}
@@ -102,22 +100,38 @@ func (s *service) serve(ctx context.Context, listener net.Listener) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	server := &http.Server{Handler: s.routes(), ReadHeaderTimeout: 5 * time.Second}
-	var background sync.WaitGroup
-	var serveErr error
-	background.Go(func() { s.sendReminders(ctx) })
-	background.Go(func() {
-		defer stop()
-		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			serveErr = err
-		}
-	})
-	<-ctx.Done()
+	jobDone := make(chan struct{})
+	go func() {
+		defer close(jobDone)
+		s.sendReminders(ctx)
+	}()
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
 
+	var err error
+	select {
+	case <-ctx.Done():
+	case err = <-failed:
+		stop()
+	}
+	return errors.Join(err, s.shutDown(server, jobDone))
+}
+
+// shutDown waits for the requests and the canceled job, and then closes the manager.
+// If they outlast the grace period, it leaves their locks to expire.
+func (s *service) shutDown(server *http.Server, jobDone <-chan struct{}) error {
 	grace, cancel := context.WithTimeout(context.Background(), gracePeriod)
 	defer cancel()
 	if err := server.Shutdown(grace); err != nil {
-		return err // requests are still running, so exit and let their locks expire
+		return fmt.Errorf("waiting for the requests: %w", err)
 	}
-	background.Wait()
-	return errors.Join(serveErr, s.locks.Close(context.Background()))
+	select {
+	case <-jobDone:
+	case <-grace.Done():
+		return fmt.Errorf("waiting for the job: %w", grace.Err())
+	}
+	if err := s.locks.Close(context.Background()); err != nil {
+		s.logger.Warn("some keys are left to expire", "error", err)
+	}
+	return nil
 }

@@ -7,56 +7,125 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// A payment that is in progress at shutdown keeps its lock and finishes. The manager is closed afterwards.
-func TestServe_Shutdown(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	watched := &watchedListener{Listener: listener, closed: make(chan struct{})}
-	ctx, shutDown := context.WithCancel(t.Context())
-	defer shutDown()
-	q := redlocktest.New(t, 3)
-	s := &service{locks: q.Manager, logger: slog.Default()}
-	s.ledger = slowLedger{newMemoryLedger(), func(ctx context.Context) error {
-		shutDown()
-		<-watched.closed
-		return errors.Join(q.Manager.Ping(ctx), ctx.Err())
-	}}
-	served := make(chan error, 1)
-	go func() { served <- s.serve(ctx, watched) }()
+// A stubbornLedger takes a fixed time for its work, and ignores the context.
+type stubbornLedger struct {
+	*memoryLedger
+	payment, job time.Duration
+}
 
-	response, err := http.Post("http://"+listener.Addr().String()+"/invoices/42/pay", "", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		t.Errorf("status = %d, want 200", response.StatusCode)
-	}
-	if err := <-served; err != nil {
-		t.Errorf("serve = %v, want nil", err)
-	}
-	if err := q.Manager.Ping(t.Context()); !errors.Is(err, redlock.ErrClosed) {
-		t.Errorf("Ping = %v after the shutdown, want ErrClosed", err)
+func (l stubbornLedger) Pay(ctx context.Context, invoice int) error {
+	return errors.Join(sleep(l.payment)(context.Background()), l.memoryLedger.Pay(ctx, invoice))
+}
+
+func (l stubbornLedger) SendReminders(ctx context.Context) error {
+	return errors.Join(sleep(l.job)(context.Background()), l.memoryLedger.SendReminders(ctx))
+}
+
+// A shutdown waits for the work in progress, and then closes the manager. If the work outlasts the
+// grace period, the shutdown fails, and the work keeps its lock.
+func TestServe_Shutdown(t *testing.T) {
+	for name, tc := range map[string]struct {
+		payment, job time.Duration
+		wantTime     time.Duration
+		wantErr      error
+		wantLocks    int
+	}{
+		"slow payment":  {payment: 5 * time.Second, wantTime: 5 * time.Second},
+		"slow job":      {job: 5 * time.Second, wantTime: 5 * time.Second},
+		"stuck payment": {payment: time.Minute, wantTime: gracePeriod, wantErr: context.DeadlineExceeded, wantLocks: 1},
+		"stuck job":     {job: time.Minute, wantTime: gracePeriod, wantErr: context.DeadlineExceeded, wantLocks: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newInstance(t, redlocktest.New(t, 3), stubbornLedger{newMemoryLedger(), tc.payment, tc.job})
+				listener := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+				ctx, shutDown := context.WithCancel(t.Context())
+				served := make(chan error)
+				go func() { served <- s.serve(ctx, listener) }()
+				var client sync.WaitGroup
+				client.Go(func() { listener.post(t, "/invoices/42/pay") })
+				synctest.Wait()
+
+				start := time.Now()
+				shutDown()
+				if err := <-served; !errors.Is(err, tc.wantErr) || time.Since(start).Truncate(time.Second) != tc.wantTime {
+					t.Errorf("serve = %v after %v, want %v after %v", err, time.Since(start), tc.wantErr, tc.wantTime)
+				}
+				closed := errors.Is(s.locks.Ping(t.Context()), redlock.ErrClosed)
+				if locks := len(s.locks.Held()); locks != tc.wantLocks || closed != (locks == 0) {
+					t.Errorf("%d locks, closed: %v; want %d, and a closed manager if none", locks, closed, tc.wantLocks)
+				}
+				client.Wait()
+				sleep(time.Minute)(t.Context()) // a stuck job must end before the test does
+			})
+		})
 	}
 }
 
-// A watchedListener shows when a shutdown has begun. The HTTP server closes it exactly once.
-type watchedListener struct {
-	net.Listener
+// A pipeListener accepts connections in memory, because a real socket would stop the fake time.
+type pipeListener struct {
+	conns  chan net.Conn
 	closed chan struct{}
 }
 
-func (l *watchedListener) Close() error {
+func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
+
+func (l *pipeListener) Close() error {
 	close(l.closed)
-	return l.Listener.Close()
+	return nil
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+// post sends a request through the listener, and requires that it succeeds.
+func (l *pipeListener) post(t *testing.T, path string) {
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		l.conns <- server
+		return client, nil
+	}
+	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	response, err := client.Post("http://service"+path, "", nil)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		t.Errorf("status = %d, want 200", response.StatusCode)
+	}
+}
+
+// The service starts during an outage, but not with a misconfigured node.
+func TestNewManager(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		nodes := q.Nodes()
+		nodes[1].DB = 99
+		if _, err := newManager(t.Context(), nodes, slog.Default()); err == nil {
+			t.Error("newManager = nil with a misconfigured node, want an error")
+		}
+
+		q.StopNode(0)
+		q.StopNode(1)
+		newInstance(t, q, newMemoryLedger()) // it fails the test if newManager fails
+	})
 }
 
 // An empty or invalid REDLOCK_NODES is an error, and does not select the nodes in memory.

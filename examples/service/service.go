@@ -13,10 +13,12 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// maxWait is how long a request waits for the lock of its invoice.
-const maxWait = 2 * time.Second
+const (
+	maxWait    = 2 * time.Second  // for the lock of an invoice
+	maxPayment = 15 * time.Second // for that wait and the payment together
+)
 
-// A service is one instance. All instances share the ledger and the nodes of the locks.
+// A service is one instance. In production, all instances have the same nodes and the same ledger.
 type service struct {
 	locks  *redlock.Manager
 	ledger ledger
@@ -45,7 +47,11 @@ func forInvoice(handle func(w http.ResponseWriter, r *http.Request, id int)) htt
 
 // pay pays an invoice unless it is paid already. The lock keeps two requests from both finding it unpaid.
 func (s *service) pay(w http.ResponseWriter, r *http.Request, id int) {
-	status := s.withInvoice(r.Context(), id, func(ctx context.Context) error {
+	// If a client that disconnects could cancel the payment, the lock would be
+	// released while the provider is still processing it.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), maxPayment)
+	defer cancel()
+	status := s.withInvoice(ctx, id, func(ctx context.Context) error {
 		paid, err := s.ledger.IsPaid(ctx, id)
 		if err != nil || paid {
 			return err
@@ -91,10 +97,14 @@ func (s *service) withInvoice(
 		return http.StatusConflict // another request still holds the invoice
 	case !ran:
 		return http.StatusServiceUnavailable // no quorum, or the request was canceled
-	case workErr == nil && errors.Is(err, redlock.ErrNoQuorum):
-		return http.StatusOK // only the release has failed, and the manager retries it
+	case errors.Is(err, redlock.ErrNotHeld), errors.Is(err, redlock.ErrClosed):
+		return http.StatusInternalServerError // the lock ended too early, so the outcome is unknown
+	case errors.Is(workErr, errNoInvoice):
+		return http.StatusNotFound
+	case workErr != nil:
+		return http.StatusInternalServerError
 	default:
-		return http.StatusInternalServerError // the work has failed, or the lock has ended during it
+		return http.StatusOK // only the release has failed, and the manager retries it
 	}
 }
 
@@ -108,7 +118,7 @@ func (s *service) sendReminders(ctx context.Context) {
 			return s.ledger.SendReminders(ctx)
 		})
 		switch {
-		case ctx.Err() != nil:
+		case !ran && ctx.Err() != nil:
 			return
 		case err != nil:
 			s.logger.Error("reminders had an error", "ran", ran, "error", err)

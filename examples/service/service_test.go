@@ -80,6 +80,15 @@ func TestPay_Concurrent(t *testing.T) {
 	})
 }
 
+// An invoice that does not exist is not paid.
+func TestPay_NoInvoice(t *testing.T) {
+	ledger := newMemoryLedger()
+	s := newInstance(t, redlocktest.New(t, 3), ledger)
+	if got := request(t.Context(), s, "POST", "/invoices/0/pay").Code; got != 404 || len(ledger.payments) != 0 {
+		t.Errorf("status %d and payments %v, want 404 and none", got, ledger.payments)
+	}
+}
+
 // The status says whether the payment was attempted, and whether it has succeeded under the lock.
 func TestPay_Status(t *testing.T) {
 	stopMajority := func(q *redlocktest.Quorum) {
@@ -92,7 +101,7 @@ func TestPay_Status(t *testing.T) {
 	loseKeys := func(q *redlocktest.Quorum) { q.Advance(time.Minute) }
 	for name, tc := range map[string]struct {
 		before, during func(*redlocktest.Quorum) // the request, and the payment
-		canceled       bool
+		disconnects    bool                      // the client does, during the payment
 		takes          time.Duration
 		workErr        error
 		status, paid   int
@@ -100,7 +109,8 @@ func TestPay_Status(t *testing.T) {
 		"one node is down":         {before: func(q *redlocktest.Quorum) { q.StopNode(0) }, status: 200, paid: 1},
 		"held by another request":  {before: hold, status: 409},
 		"no quorum":                {before: stopMajority, status: 503},
-		"canceled":                 {canceled: true, status: 503},
+		"the client disconnects":   {disconnects: true, takes: time.Second, status: 200, paid: 1},
+		"the work hangs":           {takes: time.Hour, status: 500},
 		"the work fails":           {workErr: errors.New("declined"), status: 500},
 		"the work has ErrTaken":    {workErr: redlock.ErrTaken, status: 500},
 		"the work has ErrNoQuorum": {workErr: redlock.ErrNoQuorum, status: 500},
@@ -112,7 +122,12 @@ func TestPay_Status(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				q := redlocktest.New(t, 3)
+				ctx, disconnect := context.WithCancel(t.Context())
+				defer disconnect()
 				ledger := slowLedger{newMemoryLedger(), func(ctx context.Context) error {
+					if tc.disconnects {
+						disconnect()
+					}
 					if tc.during != nil {
 						synctest.Wait() // until every node has the lock
 						tc.during(q)
@@ -123,11 +138,6 @@ func TestPay_Status(t *testing.T) {
 				if tc.before != nil {
 					tc.before(q)
 				}
-				ctx, cancel := context.WithCancel(t.Context())
-				defer cancel()
-				if tc.canceled {
-					cancel()
-				}
 				status := request(ctx, s, "POST", "/invoices/42/pay").Code
 				if status != tc.status || ledger.payments[42] != tc.paid {
 					t.Errorf("status %d and %d payments, want %d and %d", status, ledger.payments[42], tc.status, tc.paid)
@@ -137,18 +147,31 @@ func TestPay_Status(t *testing.T) {
 	}
 }
 
-// A reader shares the invoice with other readers.
-func TestShow_Shared(t *testing.T) {
-	q := redlocktest.New(t, 3)
-	s := &service{locks: q.Manager, ledger: newMemoryLedger(), logger: slog.Default()}
-	if _, err := q.Manager.TryLock(t.Context(), "invoice:42", redlock.WithShared()); err != nil {
-		t.Fatal(err)
-	}
+// A reader shares the invoice with other readers, and is not held up by other invoices.
+func TestShow_Status(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		s := &service{locks: q.Manager, ledger: newMemoryLedger(), logger: slog.Default()}
+		_, readErr := q.Manager.TryLock(t.Context(), "invoice:1", redlock.WithShared(), redlock.WithAutoRenew())
+		_, writeErr := q.Manager.TryLock(t.Context(), "invoice:2", redlock.WithAutoRenew())
+		if err := errors.Join(readErr, writeErr); err != nil {
+			t.Fatal(err)
+		}
+		for id, want := range map[string]int{"1": 200, "2": 409, "3": 200, "0": 404, "one": 400} {
+			if got := request(t.Context(), s, "GET", "/invoices/"+id).Code; got != want {
+				t.Errorf("invoice %s: status = %d, want %d", id, got, want)
+			}
+		}
+	})
+}
 
-	response := httptest.NewRecorder()
-	s.routes().ServeHTTP(response, httptest.NewRequest("GET", "/invoices/42", nil))
-	if response.Code != http.StatusOK {
-		t.Errorf("status = %d beside another reader, want 200", response.Code)
+// A request that is canceled before it has the lock is not reported as failed work.
+func TestShow_Canceled(t *testing.T) {
+	s := newInstance(t, redlocktest.New(t, 3), newMemoryLedger())
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if got := request(ctx, s, "GET", "/invoices/42").Code; got != http.StatusServiceUnavailable {
+		t.Errorf("status = %d, want 503", got)
 	}
 }
 
