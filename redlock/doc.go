@@ -5,7 +5,8 @@
 //
 //   - [Open] or [New] creates a [Manager], which the whole process shares.
 //   - [Manager.Do] waits for a lock, renews it while a function runs, and releases it.
-//   - [Manager.TryLock] and [Manager.Lock] return a [Lock] that you release yourself. It is not renewed.
+//   - [Manager.TryLock] and [Manager.Lock] return a [Lock] that you release yourself. It is not renewed,
+//     unless you pass [WithAutoRenew].
 //   - [WithWait] limits the wait for a lock, and [WithShared] acquires it as one of many readers.
 //   - [ErrTaken] means that the lock has another holder, [ErrNoQuorum] that too few servers replied, and
 //     [ErrNotHeld] that your lock has ended. Test for them with [errors.Is].
@@ -27,7 +28,7 @@
 // A lock is a lease: it expires unless it is renewed. There can be two holders if one of them is paused
 // beyond that expiry, if a clock jumps, or if servers lose the lock through a restart, a failover or eviction.
 // If correctness depends on the lock, request fencing tokens with [WithFence], and have the protected
-// resource reject stale ones. The page on [safety] lists each failure and its remedy.
+// resource reject stale ones. The page on [safety] says what happens in each failure.
 //
 // # Validity
 //

@@ -18,6 +18,9 @@ import (
 // [Config.Margin]. Resume does not extend it: [WithTTL] applies to later extensions. [WithMaxHold]
 // counts from this call. [WithToken] and [WithNoExpiry] are not allowed, and a reader cannot be resumed.
 //
+// Resume restores the lock's fencing token. If a node is missing and the others store different ones, it
+// takes the higher. A later Resume of the same lock can then return the lower, which a resource rejects.
+//
 // The error matches [ErrNotHeld] if no majority has the lock, [ErrExpired] if too little of its
 // TTL remains, [ErrAlreadyHeld] if this manager holds it, and [ErrNoQuorum] if too few nodes replied.
 func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...LockOption) (*Lock, error) {

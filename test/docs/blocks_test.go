@@ -136,14 +136,18 @@ func runShell(t *testing.T, line string) error {
 }
 
 // The manual has no block in a language that no test checks. A new language needs a new test.
-// Blocks of sh set up a new module, so TestInstall in test/release runs them.
 func TestBlocks_Languages(t *testing.T) {
 	t.Parallel()
 	const diagram = "text"
-	checked := []string{"acl", "conf", "console", "go", "redis", "sh", "wire", "yaml", pages.Indented}
+	checked := []string{"acl", "conf", "go", "redis", "wire", "yaml", pages.Indented}
+	checkedOnPage := map[string][]string{ // by TestInstall in test/release, and by TestService_Session
+		"README.md":     {"sh"},
+		"docs/guide.md": {"sh", "console"},
+	}
 	for _, page := range pages.Read(t, root) {
+		known := slices.Concat(checked, checkedOnPage[page.Name])
 		for _, block := range page.Blocks() {
-			if block.Language != diagram && !slices.Contains(checked, block.Language) {
+			if block.Language != diagram && !slices.Contains(known, block.Language) {
 				t.Errorf("%s:%d: no test checks a block of %q", page.Name, block.Line, block.Language)
 			}
 		}

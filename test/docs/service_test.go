@@ -23,7 +23,9 @@ import (
 // SIGTERM then ends it with status 0.
 func TestService_Session(t *testing.T) {
 	t.Parallel()
-	steps := strings.Split("\n"+pages.Blocks(t, root, "console")[0].Text, "\n$ ")[1:]
+	sessions := pages.Blocks(t, root, "console")
+	require.Equal(t, "the number of sessions", len(sessions), 1)
+	steps := strings.Split("\n"+sessions[0].Text, "\n$ ")[1:]
 	program := filepath.Join(t.TempDir(), "service")
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, strings.TrimPrefix(steps[0], "go run "))
 	build.Dir = root

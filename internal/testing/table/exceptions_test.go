@@ -20,7 +20,7 @@ type exception struct {
 
 var exceptions = []exception{
 	{
-		"Without notifications, a process that acquires in a loop can starve the others", []string{progress},
+		"Without permissions for Pub/Sub, a process that acquires in a loop can starve the others", []string{progress},
 		func(r *run, v violation) bool { return r.acl.name == "no-channels" && v.caller != nil },
 	},
 	{
@@ -44,7 +44,7 @@ var exceptions = []exception{
 		},
 	},
 	{
-		"if contenders divide the other nodes", []string{trueErrors, shortOutages},
+		"if several callers each win some nodes, and none wins a majority", []string{trueErrors, shortOutages},
 		func(r *run, v violation) bool { return r.isDivided(v.call) && r.hasContender(v.caller) },
 	},
 	{
@@ -72,7 +72,7 @@ var exceptions = []exception{
 		},
 	},
 	{
-		"Allow for that in the TTL, or give the manager the addresses", []string{survival},
+		"Allow for that in the TTL, or pass URIs instead of a client", []string{survival},
 		func(r *run, _ violation) bool {
 			const readTimeout = 5 * time.Second // for which a lookup of the client waits for the silent master
 			lateClient := r.access.name == "client" && r.workingAt > r.eventTime.to+readTimeout

@@ -89,7 +89,7 @@ func (c curves) addRows(rows *table, setUp string) {
 			for _, curve := range c {
 				parts = append(parts, fmt.Sprintf(format, figure(curve[i])))
 			}
-			return strings.Join(parts, "/")
+			return strings.Join(parts, ", ")
 		}
 		rows.add(fmt.Sprint(setUp, " | ", clients), "%s | %s | %s | %s",
 			cell("%.0f", perSecond), cell("%.1f", func(r bench.CrowdResult) float64 { return r.Requests }),

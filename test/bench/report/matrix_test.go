@@ -54,5 +54,5 @@ func formatCell(cell *matrix.Cell) string {
 		}
 		phases = append(phases, text)
 	}
-	return strings.Join(phases, "/")
+	return strings.Join(phases, ", ")
 }

@@ -45,7 +45,7 @@ func headlineFigures(tb testing.TB) []barGroup {
 	rows := pages.Rows(tb, root, "Set-up", "Contenders", "Locks per second")
 	row := rows[slices.IndexFunc(rows, func(row []string) bool { return row[0] == "1 node" && row[1] == "8" })]
 	contended := func(column int) (figures []float64) {
-		for text := range strings.SplitSeq(row[column], "/") {
+		for text := range strings.SplitSeq(row[column], ", ") {
 			figure, err := strconv.ParseFloat(text, 64)
 			require.NoError(tb, err)
 			figures = append(figures, figure)

@@ -113,7 +113,7 @@ var stresses = []struct {
 	cores   int // 0: all
 }{
 	{name: "One node killed", fault: &bench.Faults[0]},
-	{name: "One stopped", fault: &bench.Faults[1]},
+	{name: "One frozen", fault: &bench.Faults[1]},
 	{name: "One 200 ms away", network: bench.Network{Delay: 200 * time.Millisecond}},
 	{name: "One 2 ms away", network: bench.Network{Delay: 2 * time.Millisecond}},
 	{name: "TLS", network: bench.Network{TLS: true}},
