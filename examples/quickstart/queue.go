@@ -10,6 +10,10 @@ import (
 
 var errNoQueue = errors.New("the waiter does not appear in the queue")
 
+// arrivalGap separates the waiters. Inspect can show one that has reached only a minority of the nodes,
+// and a waiter that arrives before it has reached the others may still overtake it.
+const arrivalGap = 30 * time.Millisecond
+
 // queueUp has more services wait for Bob's lock, one after the other. Bob then waits behind them.
 func (s *story) queueUp(ctx context.Context) (err error) {
 	names := []string{"Carol", "Dave", "Erin"}
@@ -26,6 +30,9 @@ func (s *story) queueUp(ctx context.Context) (err error) {
 			s.say("Skipped: these servers refuse the queue. See \"ACL permissions\" in docs/deployment.md.")
 			return nil
 		} else if err != nil {
+			return err
+		}
+		if err := s.sleep(ctx, arrivalGap); err != nil {
 			return err
 		}
 	}
