@@ -91,6 +91,7 @@ func TestPay_NoInvoice(t *testing.T) {
 
 // The status says whether the payment was attempted, and whether it has succeeded under the lock.
 func TestPay_Status(t *testing.T) {
+	const beyondTTL = 12 * time.Second // but within maxPayment, so that only the lock can cancel the work
 	stopMajority := func(q *redlocktest.Quorum) {
 		q.StopNode(0)
 		q.StopNode(1)
@@ -115,8 +116,8 @@ func TestPay_Status(t *testing.T) {
 		"the work has ErrTaken":    {workErr: redlock.ErrTaken, status: 500},
 		"the work has ErrNoQuorum": {workErr: redlock.ErrNoQuorum, status: 500},
 		"the release fails":        {during: stopMajority, status: 200, paid: 1},
-		"the lock expires":         {during: stopMajority, takes: time.Minute, status: 500},
-		"the lock is lost":         {during: loseKeys, takes: time.Minute, status: 500},
+		"the lock expires":         {during: stopMajority, takes: beyondTTL, status: 500},
+		"the lock is lost":         {during: loseKeys, takes: beyondTTL, status: 500},
 		"the loss is noticed late": {during: loseKeys, status: 500, paid: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
