@@ -13,9 +13,19 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
+// documentedACL returns the user that the documentation specifies, with further rules.
+func documentedACL(t *testing.T, kind servers.Kind, further ...string) string {
+	rules := strings.Fields(strings.TrimPrefix(pages.Blocks(t, "../..", "acl")[0].Text, "ACL SETUSER "))
+	rules = append(rules, further...)
+	if kind.Name == servers.Redis60.Name { // it has no channel permissions
+		rules = slices.DeleteFunc(rules, func(rule string) bool { return rule == "resetchannels" || rule[0] == '&' })
+	}
+	return strings.Join(rules, " ")
+}
+
 // guardACL returns the user that the documentation specifies for the restart guard.
 func guardACL(t *testing.T, kind servers.Kind) string {
-	rules := strings.Fields(strings.TrimPrefix(pages.Blocks(t, "../..", "acl")[0].Text, "ACL SETUSER "))
+	var rules []string
 	for _, page := range pages.Read(t, "../..") {
 		for _, span := range pages.Spans(page.Prose()) {
 			if strings.HasPrefix(span, "~redlock:{fence} ") {
@@ -23,10 +33,7 @@ func guardACL(t *testing.T, kind servers.Kind) string {
 			}
 		}
 	}
-	if kind.Name == servers.Redis60.Name { // it has no channel permissions
-		rules = slices.DeleteFunc(rules, func(rule string) bool { return rule == "resetchannels" || rule[0] == '&' })
-	}
-	return strings.Join(rules, " ")
+	return documentedACL(t, kind, rules...)
 }
 
 // withGuardACL runs a test on n new servers of each kind, as the documented user.

@@ -3,10 +3,8 @@
 package integration
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -32,15 +30,8 @@ func TestServer_ModuleArguments(t *testing.T) {
 // With the documented ACL on Redis 6.0, a master votes and a writable replica does not.
 func TestServer_WritableReplica(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/deployment.md")
-	require.NoError(t, err)
-	match := regexp.MustCompile(`ACL SETUSER (locker .*)`).FindSubmatch(page)
-	if match == nil {
-		t.Fatal("the page has no ACL for the user locker")
-	}
-	user := regexp.MustCompile(` (resetchannels|&\S+)`).ReplaceAllString(string(match[1]), "")
 	s := servers.StartN(t, servers.Redis60, 2, servers.Options{
-		Users:  []string{user},
+		Users:  []string{documentedACL(t, servers.Redis60)},
 		Config: []string{"replica-read-only no"},
 	})
 	require.NoError(t, s[1].Client.Do(t.Context(), "REPLICAOF", loopback.Host, s[0].Port).Err())
