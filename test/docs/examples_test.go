@@ -30,8 +30,7 @@ func TestExamples_GoBlocks(t *testing.T) {
 	blocks := pages.Blocks(t, root, "go")
 	require.Equal(t, "the first Go block is a program", strings.HasPrefix(blocks[0].Text, "package main\n"), true)
 	for _, block := range blocks[1:] {
-		indented := regexp.MustCompile(`(?m)^.`).ReplaceAllString(block.Text, "\t$0")
-		inService := strings.Contains(service, "\n"+block.Text+"\n") || strings.Contains(service, "\n"+indented+"\n")
+		inService := strings.Contains(service, "\n"+block.Text+"\n")
 		if !slices.Contains(bodies, block.Text) && !inService {
 			t.Errorf("%s:%d: no Example and no part of the service is:\n\n%s", block.Page, block.Line, block.Text)
 		}
@@ -69,8 +68,7 @@ var withoutExample = map[string]string{
 func TestExamples_EveryOperation(t *testing.T) {
 	t.Parallel()
 	operation := regexp.MustCompile(`(?m)^func (?:\(\w+ \*?(\w+)\) )?(\w+)\(`)
-	for _, api := range strings.Split("\n"+readFile(t, "api.txt"), "\npackage ")[1:] {
-		pkg, _, _ := strings.Cut(api, " ")
+	for pkg, api := range readAPI(t) {
 		examples := runnableExamples(t, pkg)
 		operations := operation.FindAllStringSubmatch(api, -1)
 		for _, match := range operations {

@@ -17,6 +17,17 @@ func readFile(t *testing.T, path string) string {
 	return string(text)
 }
 
+// readAPI returns the sections of api.txt, by the name of their package.
+func readAPI(t *testing.T) map[string]string {
+	t.Helper()
+	sections := make(map[string]string)
+	for _, section := range strings.Split("\n"+readFile(t, "api.txt"), "\npackage ")[1:] {
+		pkg, _, _ := strings.Cut(section, " ")
+		sections[pkg] = section
+	}
+	return sections
+}
+
 // glob returns the paths from the top of the repository that match the patterns.
 func glob(t *testing.T, patterns ...string) []string {
 	t.Helper()

@@ -62,8 +62,7 @@ func TestReferences_Links(t *testing.T) {
 		anchors[page.Name] = page.Anchors()
 	}
 	declaration := regexp.MustCompile(`(?m)^(?:func|type) (\w+)`)
-	for _, api := range strings.Split("\n"+readFile(t, "api.txt"), "\npackage ")[1:] {
-		pkg, _, _ := strings.Cut(api, " ")
+	for pkg, api := range readAPI(t) {
 		for _, match := range declaration.FindAllStringSubmatch(api, -1) {
 			anchors[pkg] = append(anchors[pkg], match[1])
 		}

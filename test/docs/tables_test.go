@@ -16,17 +16,16 @@ import (
 
 // common declares the variables that the code in any column may use.
 const common = `
-	ctx context.Context, client *redis.Client, name, key, token, owner string, ttl, delay, timeout time.Duration,
+	ctx context.Context, name, key, token, owner string, ttl, delay, timeout time.Duration,
 	n int, factor float64, pause func(int) time.Duration, err error, v any,
 	work func(context.Context, *redlock.Lock) error,
 `
 
 // declared has the additional variables of each column, by its heading.
 var declared = map[string]string{
-	"redsync": "pools []redsyncredis.Pool, rs *redsync.Redsync, mutex *redsync.Mutex, " +
-		"generate func() (string, error)",
+	"redsync":       "mutex *redsync.Mutex, generate func() (string, error)",
 	"bsm/redislock": "locker *redislock.Client, lock *redislock.Lock, strategy redislock.RetryStrategy",
-	"Equivalent":    "m *redlock.Manager, lock *redlock.Lock, uris []string",
+	"Equivalent":    "m *redlock.Manager, lock *redlock.Lock",
 }
 
 const imports = `package cells
@@ -38,9 +37,6 @@ import (
 
 	"github.com/bsm/redislock"
 	"github.com/go-redsync/redsync/v4"
-	redsyncredis "github.com/go-redsync/redsync/v4/redis"
-	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
-	"github.com/redis/go-redis/v9"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -48,8 +44,6 @@ var (
 	_ = errors.Is
 	_ = redislock.New
 	_ = redsync.New
-	_ = goredis.NewPool
-	_ redsyncredis.Pool
 )
 `
 

@@ -11,8 +11,7 @@ import (
 // The manual says what to do about each sentinel error.
 func TestTroubleshooting_Sentinels(t *testing.T) {
 	t.Parallel()
-	core, _, _ := strings.Cut(readFile(t, "api.txt"), "\npackage redlocktest ")
-	sentinels := regexp.MustCompile(`(?m)^\t(Err\w+) `).FindAllStringSubmatch(core, -1)
+	sentinels := regexp.MustCompile(`(?m)^\t(Err\w+) `).FindAllStringSubmatch(readAPI(t)["redlock"], -1)
 	if len(sentinels) < 9 {
 		t.Fatalf("sentinel errors in api.txt = %q, want at least 9", sentinels)
 	}
