@@ -44,7 +44,7 @@ test_modules = status=0; \
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
 .PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis ubuntu postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
-.PHONY: bench bench-matrix bench-contention bench-shared bench-deployments bench-recipes bench-check bench-waiting
+.PHONY: bench bench-throughput bench-matrix bench-contention bench-shared bench-renewal bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
@@ -185,9 +185,12 @@ fuzz-once: FUZZ_FLAG = -args -test.fuzzcachedir $(BIN)/fuzz -test.fuzz
 fuzz-once: fuzz ## Start the fuzzer on each target, for one input
 
 bench: ## Measure beside other libraries, and write docs/benchmarks.md
-	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 45m ./bench/report
+	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 60m ./bench/report
 
-bench-matrix: ## Compare default settings on distant servers, and write that section of docs/benchmarks.md
+bench-throughput: ## Compare the libraries on one server and on five, and write that section
+	cd test && $(GO) test -run '^$$' -bench Throughput -benchtime 1x -timeout 30m ./bench/report
+
+bench-matrix: ## Compare the libraries on distant servers, and write that section of docs/benchmarks.md
 	cd test && $(GO) test -v -run '^$$' -bench Matrix -benchtime 1x ./bench/report
 
 bench-contention: ## Measure many managers on one lock or semaphore, and write that section
@@ -196,7 +199,10 @@ bench-contention: ## Measure many managers on one lock or semaphore, and write t
 bench-shared: ## Measure readers alone and with a writer, and write that section
 	cd test && $(GO) test -run '^$$' -bench Shared -benchtime 1x ./bench/report
 
-bench-deployments: ## Measure a user's client, a cluster and the restart guard, and write that section
+bench-renewal: ## Measure a process that holds up to a million locks, and write that section
+	cd test && $(GO) test -run '^$$' -bench Renewal -benchtime 1x -timeout 30m ./bench/report
+
+bench-deployments: ## Measure a cluster and the restart guard, and write that section
 	cd test && $(GO) test -run '^$$' -bench Deployments -benchtime 1x ./bench/report
 
 bench-recipes: ## Measure a change of leader and a group of locks, and write that section

@@ -2,9 +2,8 @@ package bench
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 	"github.com/redis/rueidis/rueidislock"
 
@@ -14,21 +13,26 @@ import (
 // Take waits for a resource. What it returns gives the resource back.
 type Take func(ctx context.Context, resource string) (release func(context.Context) error, err error)
 
-// Contenders are the ways of waiting for a resource that others hold, by name.
+// Contenders are the libraries that are notified of a release, by name.
 // Each is opened once in a process, with the addresses of the servers.
 var Contenders = map[string]func(addrs []string) (Take, error){
-	"redlock":               openRedlock,
-	"redlock on one server": func(addrs []string) (Take, error) { return openRedlock(addrs[:1]) },
-	"bare":                  openBare,
-	"rueidislock":           openRueidislock,
+	ByURI:         openByURI,
+	ThroughClient: openThroughClient,
+	Rueidislock:   openRueidislock,
 }
 
-func openRedlock(addrs []string) (Take, error) {
+func openByURI(addrs []string) (Take, error) {
 	m, err := redlock.Open(addrs...)
-	if err != nil {
-		return nil, err
+	return takeWith(m), err
+}
+
+func openThroughClient(addrs []string) (Take, error) {
+	var clients []redis.UniversalClient
+	for _, addr := range addrs {
+		clients = append(clients, redis.NewClient(&redis.Options{Addr: addr}))
 	}
-	return takeWith(m), m.Ping(context.Background())
+	m, err := redlock.New(onClients(clients))
+	return takeWith(m), err
 }
 
 func takeWith(m *redlock.Manager) Take {
@@ -41,23 +45,10 @@ func takeWith(m *redlock.Manager) Take {
 	}
 }
 
-var errNotHeld = errors.New("it was lost before it was given back")
-
-// openRueidislock opens rueidislock in its fastest mode. It has one client, thus
-// one server: there it keeps as many keys as there are servers.
+// openRueidislock needs a set-up with one server.
 func openRueidislock(addrs []string) (Take, error) {
-	locker, err := newRueidislock(rueidis.ClientOption{InitAddress: addrs[:1]}, Nodes/2+1)
-	if err != nil {
-		return nil, fmt.Errorf("rueidislock: %w", err)
-	}
-	return takeWithRueidislock(locker), nil
-}
-
-func newRueidislock(client rueidis.ClientOption, majority int32) (rueidislock.Locker, error) {
-	client.ForceSingleClient = true
-	return rueidislock.NewLocker(rueidislock.LockerOption{
-		ClientOption: client, KeyMajority: majority, KeyValidity: TTL, NoLoopTracking: true,
-	})
+	locker, err := NewRueidislock(rueidis.ClientOption{InitAddress: addrs, ForceSingleClient: true}, TTL)
+	return takeWithRueidislock(locker), err
 }
 
 func takeWithRueidislock(locker rueidislock.Locker) Take {
@@ -66,13 +57,6 @@ func takeWithRueidislock(locker rueidislock.Locker) Take {
 		if err != nil {
 			return nil, err
 		}
-		return func(context.Context) error {
-			lost := held.Err()
-			release()
-			if lost != nil {
-				return errNotHeld
-			}
-			return nil
-		}, nil
+		return func(context.Context) error { return unlockRueidislock(held, release) }, nil
 	}
 }

@@ -6,66 +6,139 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bsm/redislock"
 	"github.com/go-redsync/redsync/v4"
 	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
+	redsyncrueidis "github.com/go-redsync/redsync/v4/redis/rueidis"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidiscompat"
+	"github.com/redis/rueidis/rueidislock"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// Contestant is a way of locking.
+// The names of the libraries, as the manual gives them.
+const (
+	ByURI         = "redlock by URI"
+	ThroughClient = "redlock through a client"
+	Redsync       = "redsync"
+	Redislock     = "bsm/redislock"
+	Rueidislock   = "rueidislock"
+)
+
+// A Contestant is a library with some settings.
 type Contestant struct {
 	Name string
 
-	// Caller prepares one caller with a resource of its own.
-	Caller func(resource string) Pair
+	// Cycle acquires a free resource without waiting, and releases it.
+	Cycle func(ctx context.Context, resource string) error
 }
 
-// Pair takes a lock and gives it back. An error is a try that failed.
-type Pair func(ctx context.Context) error
-
-// Redlock is this library.
-func (q *Quorum) Redlock(opts ...redlock.LockOption) Contestant {
-	return Contestant{"redlock", func(resource string) Pair {
-		return func(ctx context.Context) error {
-			lock, err := q.Manager.TryLock(ctx, resource, opts...)
-			if err != nil {
-				return err
-			}
-			return lock.Unlock(ctx)
+// Contestants returns this library and the peers that can use all of the quorum's servers. A peer is included
+// with each of the settings that can be the fastest.
+func (q *Quorum) Contestants(tb testing.TB) []Contestant {
+	tb.Helper()
+	all := []Contestant{q.ByURI(), q.ThroughClient(tb)}
+	var nodes []rueidis.ClientOption
+	for _, s := range q.Servers {
+		nodes = append(nodes, rueidis.ClientOption{InitAddress: []string{s.Addr}, ForceSingleClient: true})
+	}
+	if len(nodes) == 1 {
+		return append(all, peersOnOneNode(tb, q.Clients, nodes[0])...)
+	}
+	for _, failFast := range []bool{false, true} {
+		for _, pool := range Pools {
+			all = append(all, q.Redsync(pool, failFast))
 		}
+		all = append(all, redsyncOnRueidis(tb, nodes, failFast))
+	}
+	return all
+}
+
+// peersOnOneNode returns the peers on a server or a cluster.
+func peersOnOneNode(tb testing.TB, clients map[Pool][]redis.UniversalClient, node rueidis.ClientOption) []Contestant {
+	tb.Helper()
+	var all []Contestant
+	for _, pool := range Pools {
+		all = append(all, redsyncOn(pool.label(Redsync), newRedsync(clients[pool]), false))
+	}
+	all = append(all, redsyncOnRueidis(tb, []rueidis.ClientOption{node}, false))
+	for _, pool := range Pools {
+		all = append(all, redislockOn(pool.label(Redislock), clients[pool][0]))
+	}
+	delayed := node
+	delayed.MaxFlushDelay = 20 * time.Microsecond // the documentation of the field suggests this
+	return append(all, rueidislockOn(tb, node), rueidislockOn(tb, delayed))
+}
+
+// ByURI returns this library on its own connections.
+func (q *Quorum) ByURI() Contestant { return redlockOn(ByURI, q.Manager) }
+
+// ThroughClient returns this library on go-redis clients with default settings.
+func (q *Quorum) ThroughClient(tb testing.TB) Contestant {
+	tb.Helper()
+	return redlockOn(ThroughClient, newManager(tb, onClients(q.Clients[DefaultPool])))
+}
+
+// Redsync returns redsync. With failFast it returns at the majority, and otherwise it waits for all servers.
+func (q *Quorum) Redsync(pool Pool, failFast bool) Contestant {
+	return redsyncOn(pool.label(Redsync), newRedsync(q.Clients[pool]), failFast)
+}
+
+func onClients(clients []redis.UniversalClient) (cfg redlock.Config) {
+	for _, client := range clients {
+		cfg.Nodes = append(cfg.Nodes, redlock.Client(client))
+	}
+	return cfg
+}
+
+func redlockOn(name string, m *redlock.Manager) Contestant {
+	return Contestant{name, func(ctx context.Context, resource string) error {
+		lock, err := m.TryLock(ctx, resource)
+		if err != nil {
+			return err
+		}
+		return lock.Unlock(ctx)
 	}}
 }
 
-// Redsync is redsync as it is by default: it waits for all nodes.
-func (q *Quorum) Redsync() Contestant {
-	return redsyncOn("redsync", q.Clients, redsync.WithFailFast(false))
-}
-
-// RedsyncFailFast is redsync as it returns at the majority.
-func (q *Quorum) RedsyncFailFast() Contestant {
-	return redsyncOn("redsync-fail-fast", q.Clients, redsync.WithFailFast(true))
-}
-
-var errNotDeleted = errors.New("no majority has deleted the key")
-
-func redsyncOn[C redis.UniversalClient](name string, clients []C, mode redsync.Option) Contestant {
+func newRedsync(clients []redis.UniversalClient) *redsync.Redsync {
 	var pools []redsyncredis.Pool
 	for _, client := range clients {
 		pools = append(pools, goredis.NewPool(client))
 	}
-	r := redsync.New(pools...)
-	return Contestant{name, func(resource string) Pair {
-		mutex := r.NewMutex(resource, redsync.WithExpiry(TTL), mode)
-		return func(ctx context.Context) error {
-			if err := mutex.TryLockContext(ctx); err != nil {
-				return err
-			}
-			return unlockRedsync(ctx, mutex)
+	return redsync.New(pools...)
+}
+
+// redsyncOnRueidis returns redsync with its adapter for rueidis, a client that pipelines.
+func redsyncOnRueidis(tb testing.TB, nodes []rueidis.ClientOption, failFast bool) Contestant {
+	tb.Helper()
+	var pools []redsyncredis.Pool
+	for _, node := range nodes {
+		node.PipelineMultiplex = -1 // one connection, as rueidislock has
+		client, err := rueidis.NewClient(node)
+		require.NoError(tb, err)
+		tb.Cleanup(client.Close)
+		pools = append(pools, redsyncrueidis.NewPool(rueidiscompat.NewAdapter(client)))
+	}
+	return redsyncOn(Redsync+" on rueidis", redsync.New(pools...), failFast)
+}
+
+func redsyncOn(name string, r *redsync.Redsync, failFast bool) Contestant {
+	options := []redsync.Option{redsync.WithExpiry(TTL), redsync.WithFailFast(failFast)}
+	return Contestant{name, func(ctx context.Context, resource string) error {
+		mutex := r.NewMutex(resource, options...)
+		if err := mutex.TryLockContext(ctx); err != nil {
+			return err
 		}
+		return unlockRedsync(ctx, mutex)
 	}}
 }
+
+var errNotDeleted = errors.New("no majority has deleted the key")
 
 func unlockRedsync(ctx context.Context, mutex *redsync.Mutex) error {
 	ok, err := mutex.UnlockContext(ctx)
@@ -75,28 +148,42 @@ func unlockRedsync(ctx context.Context, mutex *redsync.Mutex) error {
 	return err
 }
 
-// Rueidislock is rueidislock, whose keys are on one server.
-func (q *Quorum) Rueidislock(tb testing.TB) Contestant {
-	tb.Helper()
-	take, err := openRueidislock([]string{q.Servers[0].Addr})
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return Contestant{"rueidislock", func(resource string) Pair {
-		return func(ctx context.Context) error {
-			// With a thousand callers some are never woken.
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			release, err := take(ctx, resource)
-			if err != nil {
-				return err
-			}
-			return release(ctx)
+func redislockOn(name string, client redis.UniversalClient) Contestant {
+	locker := redislock.New(client)
+	return Contestant{name, func(ctx context.Context, resource string) error {
+		lock, err := locker.Obtain(ctx, resource, TTL, nil)
+		if err != nil {
+			return err
 		}
+		return lock.Release(ctx)
 	}}
 }
 
-// All are the contestants, this library first.
-func (q *Quorum) All(tb testing.TB) []Contestant {
-	return []Contestant{q.Redlock(), q.FanOut(tb), q.Redsync(), q.RedsyncFailFast()}
+// NewRueidislock returns rueidislock with one key for each lock, as its README advises for one server.
+func NewRueidislock(client rueidis.ClientOption, ttl time.Duration) (rueidislock.Locker, error) {
+	return rueidislock.NewLocker(rueidislock.LockerOption{
+		ClientOption: client, KeyValidity: ttl, KeyMajority: 1, NoLoopTracking: true,
+		// This is the timeout of an acquire. The default of 20 ms would fail calls on a busy or distant server.
+		TryNextAfter: time.Second,
+	})
+}
+
+func rueidislockOn(tb testing.TB, client rueidis.ClientOption) Contestant {
+	tb.Helper()
+	locker, err := NewRueidislock(client, TTL)
+	require.NoError(tb, err)
+	tb.Cleanup(locker.Close)
+	return Contestant{Rueidislock, func(ctx context.Context, resource string) error {
+		held, release, err := locker.TryWithContext(ctx, resource)
+		if err != nil {
+			return err
+		}
+		return unlockRueidislock(held, release)
+	}}
+}
+
+// unlockRueidislock returns an error if the lock had been lost.
+func unlockRueidislock(held context.Context, release context.CancelFunc) error {
+	defer release()
+	return held.Err()
 }

@@ -3,9 +3,7 @@ package bench
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"math"
-	"net"
+	"math/rand/v2"
 	"regexp"
 	"strconv"
 	"sync"
@@ -13,15 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/go-redsync/redsync/v4"
-	redsyncredis "github.com/go-redsync/redsync/v4/redis"
-	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
-	"github.com/redis/go-redis/v9"
-	"github.com/redis/rueidis"
-
 	"github.com/redlock-go/redlock/internal/testing/require"
-	"github.com/redlock-go/redlock/recipes"
-	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -45,19 +35,12 @@ type Crowd struct {
 	Permits int // the most holders at once; 0 for a lock
 }
 
-// A Library opens one client on some servers. It is closed with tb.
-type Library func(tb testing.TB, addrs []string, dial Dial) Take
-
-// Dial opens a connection.
-type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
-
 // CrowdResult describes the time after the warm-up.
 type CrowdResult struct {
 	PerSecond   float64
 	Requests    float64       // per acquisition and server
 	ServerTime  time.Duration // in scripts, per acquisition and server
 	LongestWait time.Duration // including the waits that had not ended
-	MostPassed  int           // the most acquisitions during one wait
 }
 
 // Share returns the part of the possible work that the crowd has done.
@@ -111,7 +94,10 @@ func (r *crowdRun) measure(takes []Take) CrowdResult {
 	var callers sync.WaitGroup
 	for _, take := range takes {
 		for range max(r.Callers, 1) {
-			callers.Go(func() { r.loop(ctx, take) })
+			callers.Go(func() {
+				time.Sleep(rand.N(RedislockRetry)) // so that pollers are not in step
+				r.loop(ctx, take)
+			})
 		}
 	}
 	time.Sleep(CrowdWarmUp)
@@ -147,11 +133,12 @@ func (r *crowdRun) serverTime() time.Duration {
 
 func (r *crowdRun) loop(ctx context.Context, take Take) {
 	for ctx.Err() == nil {
-		asked, before := time.Now(), r.acquisitions.Load()
+		asked := time.Now()
 		release, err := take(ctx, "crowded")
-		r.noteWait(asked, before)
+		r.noteWait(asked)
 		if err != nil {
-			continue
+			r.fail(ctx, "acquire", err)
+			return
 		}
 		r.noteAcquisition(ctx)
 		if holders := r.holders.Add(1); holders > int64(max(r.Permits, 1)) && ctx.Err() == nil {
@@ -159,7 +146,17 @@ func (r *crowdRun) loop(ctx context.Context, take Take) {
 		}
 		time.Sleep(r.Hold)
 		r.holders.Add(-1)
-		_ = release(context.Background())
+		if err := release(context.Background()); err != nil {
+			r.fail(ctx, "release", err)
+			return
+		}
+	}
+}
+
+// fail reports an error, unless the end of the run has caused it.
+func (r *crowdRun) fail(ctx context.Context, op string, err error) {
+	if ctx.Err() == nil {
+		r.tb.Errorf("%s: %v", op, err)
 	}
 }
 
@@ -174,93 +171,11 @@ func (r *crowdRun) noteAcquisition(ctx context.Context) {
 	}
 }
 
-func (r *crowdRun) noteWait(asked time.Time, before int64) {
+func (r *crowdRun) noteWait(asked time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.from.IsZero() {
 		return
 	}
 	r.result.LongestWait = max(r.result.LongestWait, min(time.Since(asked), time.Since(r.from)))
-	r.result.MostPassed = max(r.result.MostPassed, int(r.acquisitions.Load()-max(before, r.before)))
-}
-
-// RedlockLibrary is this library with default settings.
-func RedlockLibrary(tb testing.TB, addrs []string, dial Dial) Take {
-	return takeWith(dialManager(tb, addrs, dial))
-}
-
-// SemaphoreLibrary is this library's semaphore.
-func SemaphoreLibrary(permits int) Library {
-	return func(tb testing.TB, addrs []string, dial Dial) Take {
-		s, err := recipes.NewSemaphore(dialManager(tb, addrs, dial), "crowded", permits)
-		require.NoError(tb, err)
-		return func(ctx context.Context, _ string) (func(context.Context) error, error) {
-			permit, err := s.Acquire(ctx)
-			if err != nil {
-				return nil, err
-			}
-			return permit.Unlock, nil
-		}
-	}
-}
-
-// SharedLibrary is this library's shared lock. The first clients are writers, each with its own manager.
-// The others are readers, and use readerManagers managers in turn.
-func SharedLibrary(writers, readerManagers int) Library {
-	var managers []*redlock.Manager
-	clients := 0
-	return func(tb testing.TB, addrs []string, dial Dial) Take {
-		clients++
-		if clients <= writers {
-			return RedlockLibrary(tb, addrs, dial)
-		}
-		if len(managers) < readerManagers {
-			managers = append(managers, dialManager(tb, addrs, dial))
-		}
-		m := managers[(clients-writers-1)%readerManagers]
-		return func(ctx context.Context, resource string) (func(context.Context) error, error) {
-			lock, err := m.Lock(ctx, resource, redlock.WithShared())
-			return lock.Unlock, err
-		}
-	}
-}
-
-func dialManager(tb testing.TB, addrs []string, dial Dial) *redlock.Manager {
-	nodes, err := redlock.ParseNodes(addrs)
-	require.NoError(tb, err)
-	for i := range nodes {
-		nodes[i].Dialer = dial
-	}
-	return newManager(tb, redlock.Config{Nodes: nodes})
-}
-
-// RedsyncLibrary is redsync with default settings, except that it does not give up.
-func RedsyncLibrary(tb testing.TB, addrs []string, dial Dial) Take {
-	var pools []redsyncredis.Pool
-	for _, addr := range addrs {
-		client := redis.NewClient(&redis.Options{Addr: addr, Dialer: dial})
-		tb.Cleanup(func() { _ = client.Close() })
-		pools = append(pools, goredis.NewPool(client))
-	}
-	r := redsync.New(pools...)
-	return func(ctx context.Context, resource string) (func(context.Context) error, error) {
-		mutex := r.NewMutex(resource, redsync.WithTries(math.MaxInt))
-		if err := mutex.LockContext(ctx); err != nil {
-			return nil, err
-		}
-		return func(ctx context.Context) error { return unlockRedsync(ctx, mutex) }, nil
-	}
-}
-
-// RueidislockLibrary is rueidislock with one key on one server.
-func RueidislockLibrary(tb testing.TB, addrs []string, dial Dial) Take {
-	locker, err := newRueidislock(rueidis.ClientOption{
-		InitAddress: addrs,
-		DialCtxFn: func(ctx context.Context, addr string, _ *net.Dialer, _ *tls.Config) (net.Conn, error) {
-			return dial(ctx, "tcp", addr)
-		},
-	}, 1)
-	require.NoError(tb, err)
-	tb.Cleanup(locker.Close)
-	return takeWithRueidislock(locker)
 }

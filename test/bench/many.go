@@ -56,7 +56,7 @@ func Mean(perSecond []int) float64 {
 	return float64(sum) / float64(len(perSecond))
 }
 
-// Calls is how often one command was executed, or with "" any but INFO.
+// Calls is how often one command was executed.
 func Calls(tb testing.TB, s *servers.Server, command string) (sum int) {
 	tb.Helper()
 	info, err := s.Client.Info(context.Background(), "commandstats").Result()
@@ -67,7 +67,7 @@ func Calls(tb testing.TB, s *servers.Server, command string) (sum int) {
 		var n int
 		name, rest, _ := strings.Cut(line, ":calls=")
 		name = strings.TrimPrefix(name, "cmdstat_")
-		if _, err := fmt.Sscanf(rest, "%d", &n); err == nil && name != "info" && (command == "" || name == command) {
+		if _, err := fmt.Sscanf(rest, "%d", &n); err == nil && name == command {
 			sum += n
 		}
 	}

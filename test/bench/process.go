@@ -87,8 +87,9 @@ func work(text string) error {
 func (j Job) run(take Take) Report {
 	report := Report{Callers: make([][]Holding, j.Callers)}
 	var mu sync.Mutex
-	ctx, cancel := context.WithTimeout(context.Background(), j.For)
+	ctx, cancel := context.WithCancel(context.Background()) // a deadline would shorten the TTL of rueidislock
 	defer cancel()
+	time.AfterFunc(j.For, cancel)
 	var callers sync.WaitGroup
 	for i := range report.Callers {
 		callers.Go(func() {

@@ -10,20 +10,38 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// PublishedCallers are the numbers of callers for which the manual gives the throughput.
-var PublishedCallers = []int{1, 64, 1024}
+// The manual gives the throughput for these numbers of servers and callers.
+var (
+	PublishedNodes   = []int{1, Nodes}
+	PublishedCallers = []int{1, 64, 1024}
+)
 
-// PublishedThroughput returns a library's cycles per second from the manual of the repository at root.
-func PublishedThroughput(tb testing.TB, root, library string, callers int) float64 {
+// A Figure is a library's result.
+type Figure struct {
+	Library string
+	Value   float64
+}
+
+// PublishedThroughput returns the libraries' cycles per second from the manual of the repository at root.
+func PublishedThroughput(tb testing.TB, root string, nodes, callers int) []Figure {
 	tb.Helper()
-	for _, row := range pages.Rows(tb, root, "Lock/unlock cycles per second (p99 in ms)") {
-		if row[0] == library {
-			text, _, _ := strings.Cut(row[1+slices.Index(PublishedCallers, callers)], " ")
-			perSecond, err := strconv.ParseFloat(text, 64)
+	rows := pages.Rows(tb, root, "Servers", "Library", "1 caller")
+	return Figures(tb, rows, strconv.Itoa(nodes), 2+slices.Index(PublishedCallers, callers))
+}
+
+// Figures returns the first number in a column, for each row that begins with setUp and a library.
+func Figures(tb testing.TB, rows [][]string, setUp string, column int) (figures []Figure) {
+	tb.Helper()
+	for _, row := range rows {
+		if row[0] == setUp {
+			text, _, _ := strings.Cut(row[column], " ")
+			value, err := strconv.ParseFloat(text, 64)
 			require.NoError(tb, err)
-			return perSecond
+			figures = append(figures, Figure{row[1], value})
 		}
 	}
-	tb.Fatalf("the manual gives no throughput for %s", library)
-	return 0
+	if len(figures) == 0 {
+		tb.Fatalf("the manual has no figures for the set-up %q", setUp)
+	}
+	return figures
 }

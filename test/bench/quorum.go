@@ -1,11 +1,10 @@
 // Package bench compares this library with others on the same servers, and with
 // itself while a server is away.
 //
-// The rules of a fair comparison: five local servers, one TTL, each caller a
-// resource of its own; pools with at least as many connections as callers, all
-// of them open before the clock starts; native SET and EVALSHA for everybody;
-// every result is checked, and a try that failed is not counted. Contestants
-// take turns, and what is compared are the medians of their turns.
+// A comparison is of equal work: all libraries in it use the same servers, the same TTL and one key
+// for each lock and server. Each peer has the settings that its documentation advises, and this library
+// is measured both by URI and through a client. Connections are open before the clock starts, every
+// result is checked, and a failed attempt is not counted.
 package bench
 
 import (
@@ -15,68 +14,83 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 const (
-	// Nodes is the size of the quorum.
+	// Nodes is the size of a quorum.
 	Nodes = 5
 
 	// TTL is what every contestant asks for.
 	TTL = 10 * time.Second
 )
 
-// Quorum is five servers and what the contestants reach them with.
+// Quorum is some servers and what the contestants reach them with.
 type Quorum struct {
 	Servers []*servers.Server
-	Manager *redlock.Manager
-	Clients []*redis.Client // of the other contestants
+	Manager *redlock.Manager                 // by URI
+	Clients map[Pool][]redis.UniversalClient // one for each server
 }
 
-// Network is how the servers are reached. The zero value is plain and direct.
-type Network struct {
+// A SetUp is a number of servers and the way to them.
+type SetUp struct {
+	Nodes int
 	TLS   bool
 	Delay time.Duration // on the way to the first server
 }
 
-// Start starts a quorum that is reached directly.
-func Start(tb testing.TB, callers int) *Quorum { return Network{}.Start(tb, callers) }
+// Start starts [Nodes] servers that are reached directly.
+func Start(tb testing.TB, callers int) *Quorum { return SetUp{Nodes: Nodes}.Start(tb, callers) }
 
-// Start starts the servers and opens every connection that callers will use. A
-// machine without a server fails the benchmark: a comparison that did not happen
+// Start starts the servers and opens every connection that callers will use. Without callers, it opens
+// no go-redis client. A machine without a server fails the benchmark: a comparison that did not happen
 // must not look like one that was won.
-func (n Network) Start(tb testing.TB, callers int) *Quorum {
+func (u SetUp) Start(tb testing.TB, callers int) *Quorum {
 	tb.Helper()
 	if missing := servers.Installed.Missing(); missing != "" {
 		tb.Fatal(missing)
 	}
 	var options servers.Options
 	var secure *tls.Config
-	if n.TLS {
+	if u.TLS {
 		ca := servers.NewCA(tb)
 		options.TLS, secure = &servers.TLS{CA: ca, Cert: ca.Server(tb)}, ca.Config(tb)
 	}
-	q := &Quorum{Servers: servers.StartN(tb, servers.Installed, Nodes, options)}
+	q := &Quorum{
+		Servers: servers.StartN(tb, servers.Installed, u.Nodes, options),
+		Clients: make(map[Pool][]redis.UniversalClient),
+	}
 	var cfg redlock.Config
 	for i, s := range q.Servers {
 		node := redlock.Node{Host: "127.0.0.1", Port: s.Port, TLSConfig: secure}
-		if i == 0 && n.Delay > 0 {
+		if i == 0 && u.Delay > 0 {
 			far := proxy.Start(tb, s.Addr)
 			node.Port = far.Port
-			defer far.Delay(proxy.ToServer, n.Delay) // once all are connected
+			defer far.Delay(proxy.ToServer, u.Delay) // once all are connected
 		}
-		cfg.Nodes, q.Clients = append(cfg.Nodes, node), append(q.Clients, open(tb, node, callers))
+		cfg.Nodes = append(cfg.Nodes, node)
+		if callers == 0 {
+			continue
+		}
+		for _, pool := range Pools {
+			client := pool.open(tb, redis.UniversalOptions{Addrs: []string{node.String()}, TLSConfig: secure}, callers)
+			q.Clients[pool] = append(q.Clients[pool], client)
+		}
 	}
+	q.Manager = newManager(tb, cfg)
+	q.awaitAll(tb)
+	return q
+}
+
+// newManager returns a manager that is closed when the benchmark ends.
+func newManager(tb testing.TB, cfg redlock.Config) *redlock.Manager {
+	tb.Helper()
 	m, err := redlock.New(cfg)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	q.Manager = m
+	require.NoError(tb, err)
 	tb.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute) // some hold 1,000,000 locks
 		defer cancel()
@@ -84,38 +98,42 @@ func (n Network) Start(tb testing.TB, callers int) *Quorum {
 			tb.Error(err)
 		}
 	})
-	q.AwaitAll(tb)
-	return q
+	if cfg.RestartGuard > 0 {
+		require.NoError(tb, m.Admit(tb.Context()))
+	}
+	return m
 }
 
-// open makes a client whose pool is full. It has two connections a caller: where
-// a call returns at the majority, its stragglers keep theirs for a while longer.
-func open(tb testing.TB, node redlock.Node, callers int) *redis.Client {
+// awaitAll returns when all servers vote: a lock stands on each of them.
+func (q *Quorum) awaitAll(tb testing.TB) {
 	tb.Helper()
-	size := 2 * callers
-	client := redis.NewClient(&redis.Options{
-		Addr:      node.String(),
-		TLSConfig: node.TLSConfig,
-		PoolSize:  size,
-		// Thousands of connections with 64 KiB each would be a test of the garbage
-		// collector.
-		ReadBufferSize:           4 << 10,
-		WriteBufferSize:          4 << 10,
-		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-	})
-	tb.Cleanup(func() { _ = client.Close() })
-	conns := make([]*redis.Conn, size)
-	var group errgroup.Group
-	group.SetLimit(64) // more handshakes at once would time out
-	for i := range conns {
-		conns[i] = client.Conn()
-		group.Go(func() error { return conns[i].Ping(tb.Context()).Err() })
+	const resource = "probe"
+	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); {
+		lock, err := q.Manager.Lock(tb.Context(), resource)
+		if err != nil {
+			tb.Fatal(err)
+		}
+		time.Sleep(20 * time.Millisecond) // for the last votes, behind the majority's
+		have := q.keys(tb, resource)
+		if err := lock.Unlock(tb.Context()); err != nil {
+			tb.Fatal(err)
+		}
+		if have == len(q.Servers) {
+			return
+		}
 	}
-	if err := group.Wait(); err != nil {
-		tb.Fatal(err)
+	tb.Fatal("not all servers vote")
+}
+
+// keys counts the servers that have the resource.
+func (q *Quorum) keys(tb testing.TB, resource string) (have int) {
+	tb.Helper()
+	for _, s := range q.Servers {
+		n, err := s.Client.Exists(tb.Context(), resource).Result()
+		if err != nil {
+			tb.Fatalf("%s: %v", s.Addr, err)
+		}
+		have += int(n)
 	}
-	for _, conn := range conns {
-		_ = conn.Close() // back into the pool
-	}
-	return client
+	return have
 }

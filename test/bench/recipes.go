@@ -28,13 +28,6 @@ type Recipes struct {
 	TenResources time.Duration // LockAll of ten free resources
 }
 
-// LeaderChangeRatio returns the cost of a change of leader in plain handoffs.
-func (r Recipes) LeaderChangeRatio() float64 { return float64(r.LeaderChange) / float64(r.HandOff) }
-
-// GroupRoundTrips returns the cost of ten resources in measured round trips, which exceed RecipeRTT
-// on a busy machine.
-func (r Recipes) GroupRoundTrips() float64 { return float64(r.TenResources) / float64(r.OneResource) }
-
 // MeasureRecipes measures the recipes and their baselines in alternating turns.
 func MeasureRecipes(tb testing.TB) Recipes {
 	tb.Helper()

@@ -2,9 +2,10 @@ package bench
 
 import (
 	"context"
-	"fmt"
+	"crypto/rand"
 	"runtime"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -14,10 +15,9 @@ import (
 // Turn is what one contestant did in one go.
 type Turn struct {
 	Name      string          // of the contestant
-	Latencies []time.Duration // of the pairs that succeeded, in ascending order
+	Latencies []time.Duration // of the cycles that succeeded, in ascending order
 	Failed    int             // tries that did not
 	Elapsed   time.Duration
-	Mallocs   uint64 // of the whole process
 }
 
 // maxFailed ends a turn in which nothing works.
@@ -41,9 +41,7 @@ func (c Contestant) Times(b *testing.B, callers int) Turn {
 func (c Contestant) take(tb testing.TB, callers int, start func(), more func() bool) Turn {
 	tb.Helper()
 	latencies := make([][]time.Duration, callers)
-	pairs := make([]Pair, callers)
-	for i := range pairs {
-		pairs[i] = c.Caller(fmt.Sprintf("%s-%d-%d", c.Name, callers, i))
+	for i := range latencies {
 		latencies[i] = make([]time.Duration, 0, 1<<16/callers)
 	}
 	var (
@@ -53,28 +51,38 @@ func (c Contestant) take(tb testing.TB, callers int, start func(), more func() b
 	)
 	runtime.GC() // the one before leaves nothing to clean up
 	start()
-	mallocs, begun := countMallocs(), time.Now()
-	for i, pair := range pairs {
+	begun := time.Now()
+	for i := range latencies {
+		next := resourceNames()
 		group.Go(func() {
 			for more() {
-				latencies[i] = append(latencies[i], succeed(tb, pair, &failed))
+				latencies[i] = append(latencies[i], c.succeed(tb, next, &failed))
 			}
 		})
 	}
 	group.Wait()
 	turn.Elapsed = time.Since(begun)
-	turn.Mallocs = countMallocs() - mallocs
 	turn.Failed = int(failed.Load())
 	turn.Latencies = slices.Concat(latencies...)
 	slices.Sort(turn.Latencies)
 	return turn
 }
 
-// succeed repeats a pair until it works, and says how long the one that did took.
-func succeed(tb testing.TB, pair Pair, failed *atomic.Int64) time.Duration {
+// resourceNames returns a function that returns a new name at each call. A key that a straggler of redsync
+// leaves behind is then in nobody's way.
+func resourceNames() func() string {
+	prefix, n := rand.Text()[:8], 0
+	return func() string {
+		n++
+		return prefix + strconv.Itoa(n)
+	}
+}
+
+// succeed repeats a cycle until it works, and says how long the one that did took.
+func (c Contestant) succeed(tb testing.TB, nextResource func() string, failed *atomic.Int64) time.Duration {
 	for {
 		begun := time.Now()
-		err := pair(context.Background())
+		err := c.Cycle(context.Background(), nextResource())
 		took := time.Since(begun)
 		if err == nil {
 			return took
@@ -86,22 +94,13 @@ func succeed(tb testing.TB, pair Pair, failed *atomic.Int64) time.Duration {
 	}
 }
 
-func countMallocs() uint64 {
-	var stats runtime.MemStats
-	runtime.ReadMemStats(&stats)
-	return stats.Mallocs
-}
-
 // Median is that of the latencies.
 func (t Turn) Median() time.Duration { return Median(t.Latencies) }
 
-// PerSecond is the number of pairs a second.
+// PerSecond is the number of cycles a second.
 func (t Turn) PerSecond() float64 { return float64(len(t.Latencies)) / t.Elapsed.Seconds() }
 
-// MallocsPerPair counts allocations.
-func (t Turn) MallocsPerPair() float64 { return float64(t.Mallocs) / float64(len(t.Latencies)) }
-
-// MedianOf is the median of a figure of all turns, or of all contests.
+// MedianOf is the median of a figure of all turns.
 func MedianOf[S any, T time.Duration | float64](all []S, figure func(S) T) T {
 	var values []T
 	for _, one := range all {

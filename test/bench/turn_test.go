@@ -14,7 +14,7 @@ import (
 func TestTurn_FailedAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		attempts := 0
-		pair := func(context.Context) error {
+		cycle := func(context.Context, string) error {
 			attempts++
 			if attempts <= 3 {
 				return errors.New("failed")
@@ -22,7 +22,7 @@ func TestTurn_FailedAttempts(t *testing.T) {
 			time.Sleep(time.Duration(attempts) * time.Millisecond)
 			return nil
 		}
-		turn := Contestant{Caller: func(string) Pair { return pair }}.For(t, 1, 22*time.Millisecond)
+		turn := Contestant{Cycle: cycle}.For(t, 1, 22*time.Millisecond)
 		require.Equal(t, "Failed", turn.Failed, 3)
 		require.Equal(t, "the number of latencies", len(turn.Latencies), 4)
 		require.Equal(t, "Median", turn.Median(), 6*time.Millisecond)

@@ -24,7 +24,7 @@ func medianRatio(ours, theirs []float64) float64 {
 // atLeast prints a ratio with its bound, and fails the benchmark if it is missed.
 func atLeast(b *testing.B, what string, ratio, bound float64) {
 	b.Helper()
-	fmt.Printf("%-52s %5.2f, at least %.2f\n", what, ratio, bound)
+	fmt.Printf("%-66s %5.2f, at least %.2f\n", what, ratio, bound)
 	if met := ratio >= bound; !met { // also for NaN
 		b.Errorf("%s = %.2f, want at least %.2f", what, ratio, bound)
 	}

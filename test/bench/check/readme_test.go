@@ -1,7 +1,9 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -13,19 +15,29 @@ const minOfPublished = 0.8
 
 // The speedups that follow from docs/benchmarks.md, and so from the README's chart, hold on a machine like its own.
 func BenchmarkREADME(b *testing.B) {
-	for _, callers := range bench.PublishedCallers {
-		b.Run(fmt.Sprint(callers), func(b *testing.B) {
-			published := func(library string) float64 { return bench.PublishedThroughput(b, "../../..", library, callers) }
-			wanted := func(peer string) float64 { return minOfPublished * published("redlock") / published(peer) }
-			q := bench.Start(b, callers)
-			rounds := bench.Rounds{Callers: callers, N: 9, Turn: time.Second}
-			turns := rounds.Alternate(b, q.Redlock(), q.Redsync(), q.RedsyncFailFast(), q.Rueidislock(b))
-			speedup := func(peer int) float64 { return medianRatio(throughputs(turns[0]), throughputs(turns[peer])) }
+	for _, nodes := range bench.PublishedNodes {
+		for _, callers := range bench.PublishedCallers {
+			b.Run(fmt.Sprint(nodes, "/", callers), func(b *testing.B) { checkSpeedups(b, nodes, callers) })
+		}
+	}
+}
 
-			overRedsync := min(speedup(1), speedup(2)) // in its faster mode
-			atLeast(b, fmt.Sprintf("%d callers / redsync", callers), overRedsync, wanted("redsync"))
-			atLeast(b, fmt.Sprintf("%d callers / rueidislock", callers), speedup(3), wanted("rueidislock"))
-		})
+// checkSpeedups compares this library, in both forms, with the fastest peer.
+func checkSpeedups(b *testing.B, nodes, callers int) {
+	const forms = 2 // they come first, before the peers
+	published := bench.PublishedThroughput(b, "../../..", nodes, callers)
+	publishedPeer := slices.MaxFunc(published[forms:], func(x, y bench.Figure) int {
+		return cmp.Compare(x.Value, y.Value)
+	})
+
+	q := bench.SetUp{Nodes: nodes}.Start(b, callers)
+	turns := bench.Rounds{Callers: callers, N: 9, Turn: 500 * time.Millisecond}.Compare(b, q.Contestants(b)...)
+	peer := slices.MaxFunc(turns[forms:], func(x, y bench.Turns) int { return cmp.Compare(x.PerSecond(), y.PerSecond()) })
+
+	for i, ours := range turns[:forms] {
+		what := fmt.Sprintf("%d servers, %d callers: %s / %s", nodes, callers, ours.Name(), peer.Name())
+		speedup := medianRatio(throughputs(ours), throughputs(peer))
+		atLeast(b, what, speedup, minOfPublished*published[i].Value/publishedPeer.Value)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"net/url"
+	"sync"
 	"testing"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+	"github.com/redis/rueidis/rueidislock"
 
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/bench"
@@ -27,10 +30,11 @@ type library struct {
 }
 
 var libraries = []library{
-	{name: "redlock by URI", open: openURIs},
-	{name: "redlock.Client", open: openClients},
-	{name: "redsync", peer: true, open: openRedsync},
-	{name: "redislock", peer: true, singleNode: true, open: openRedislock},
+	{name: bench.ByURI, open: openURIs},
+	{name: bench.ThroughClient, open: openClients},
+	{name: bench.Redsync, peer: true, open: openRedsync},
+	{name: bench.Redislock, peer: true, singleNode: true, open: openRedislock},
+	{name: bench.Rueidislock, peer: true, singleNode: true, open: openRueidislock},
 }
 
 // settings are all that a library is configured with.
@@ -135,5 +139,32 @@ func openRedislock(tb testing.TB, s settings) acquireFunc {
 			return lease{}, err
 		}
 		return lease{valid: time.Since(start) < ttl, release: lock.Release}, nil
+	}
+}
+
+// openRueidislock opens rueidislock. Its constructor connects, so that is part of the first acquire.
+func openRueidislock(tb testing.TB, s settings) acquireFunc {
+	client := rueidis.ClientOption{InitAddress: s.addrs, TLSConfig: s.tls, ForceSingleClient: true}
+	connect := sync.OnceValues(func() (rueidislock.Locker, error) {
+		locker, err := bench.NewRueidislock(client, s.ttl)
+		if err == nil {
+			tb.Cleanup(locker.Close)
+		}
+		return locker, err
+	})
+	return func(ctx context.Context, resource string) (lease, error) {
+		locker, err := connect()
+		if err != nil {
+			return lease{}, err
+		}
+		held, cancel, err := locker.TryWithContext(ctx, resource)
+		if err != nil {
+			return lease{}, err
+		}
+		release := func(context.Context) error {
+			cancel()
+			return nil
+		}
+		return lease{valid: held.Err() == nil, release: release}, nil
 	}
 }

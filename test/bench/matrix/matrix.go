@@ -1,5 +1,4 @@
-// Package matrix compares how lock libraries with default settings acquire a lock on
-// distant servers.
+// Package matrix compares how lock libraries acquire a lock on distant servers.
 package matrix
 
 import (
@@ -27,7 +26,7 @@ type Row struct {
 	TLS   bool
 	TTL   time.Duration // zero for each library's default
 
-	// Cells are redlock by URI, redlock.Client, redsync and, with one node, redislock.
+	// Cells are redlock by URI and through a client, redsync and, with one node, bsm/redislock and rueidislock.
 	Cells []*Cell
 }
 

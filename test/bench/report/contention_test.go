@@ -20,22 +20,35 @@ var contentionTemplate string
 // BenchmarkContention regenerates only the section on contention and its plot.
 func BenchmarkContention(b *testing.B) { writeSection(b, contentionSection(b)) }
 
+// The table has the figures for these numbers of contenders. The plot has the others too.
+const fewContenders, manyContenders = 8, 128
+
 var (
-	contenders = []int{2, 8, 32, 128}
-	tabulated  = []int{8, 128} // the plot has the others too
+	contenders = []int{2, fewContenders, 32, manyContenders}
 	setUps     = []struct {
-		name    string
+		name    string // in the table; "" leaves it out
+		title   string // in the plot
 		nodes   int
 		distant bool
-	}{{"1 node", 1, false}, {"1 node, distant", 1, true}, {"5 nodes", 5, false}, {"5 nodes, distant", 5, true}}
+	}{
+		{"1", "1 server", 1, false},
+		{"", "1 server, distant", 1, true},
+		{"5", "5 servers", 5, false},
+		{"5, distant", "5 servers, distant", 5, true},
+	}
+
+	// Those that can use a quorum come first, so that each library has the same index in all curves.
 	libraries = []struct {
 		name     string
 		open     bench.Library
 		maxNodes int
+		style    string // of its line in the plot
 	}{
-		{"redlock", bench.RedlockLibrary, bench.Nodes},
-		{"redsync", bench.RedsyncLibrary, bench.Nodes},
-		{"rueidislock", bench.RueidislockLibrary, 1},
+		{bench.ByURI, bench.RedlockLibrary, bench.Nodes, `stroke="#c33"`},
+		{bench.ThroughClient, bench.ClientLibrary, bench.Nodes, `stroke="#e93" stroke-dasharray="10 3"`},
+		{bench.Redsync, bench.RedsyncLibrary, bench.Nodes, `stroke="#38c" stroke-dasharray="6 3"`},
+		{bench.Redislock, bench.RedislockLibrary, 1, `stroke="#3a6" stroke-dasharray="6 2 2 2"`},
+		{bench.Rueidislock, bench.RueidislockLibrary, 1, `stroke="#888" stroke-dasharray="2 2"`},
 	}
 )
 
@@ -55,13 +68,15 @@ func contentionSection(b *testing.B) string {
 				crowd := bench.Crowd{
 					Library: library.open, Clients: clients, Nodes: setUp.nodes, Distant: setUp.distant, Hold: bench.CrowdHold,
 				}
-				b.Run(fmt.Sprint(setUp.name, "/", library.name, "/", clients), func(b *testing.B) {
+				b.Run(fmt.Sprint(setUp.title, "/", library.name, "/", clients), func(b *testing.B) {
 					curve = append(curve, crowd.Measure(b))
 				})
 			}
 			all[s] = append(all[s], curve)
 		}
-		all[s].addRows(&rows, setUp.name)
+		if setUp.name != "" {
+			all[s].addRows(&rows, setUp.name)
+		}
 	}
 	semaphores := semaphoreRows(b)
 	if b.Failed() {
@@ -71,7 +86,7 @@ func contentionSection(b *testing.B) string {
 		b.Fatal(err)
 	}
 	return render(b, contentionTemplate, map[string]any{
-		"Rows": rows, "Semaphores": semaphores,
+		"Rows": rows, "Semaphores": semaphores, "Few": fewContenders, "Many": manyContenders, "Retry": bench.RedislockRetry,
 		"Hold": bench.CrowdHold, "Distance": bench.CrowdDistance, "Time": bench.CrowdTime, "WarmUp": bench.CrowdWarmUp,
 	})
 }
@@ -80,20 +95,12 @@ func perSecond(r bench.CrowdResult) float64   { return r.PerSecond }
 func longestWait(r bench.CrowdResult) float64 { return r.LongestWait.Seconds() * 1000 }
 
 func (c curves) addRows(rows *table, setUp string) {
-	for i, clients := range contenders {
-		if !slices.Contains(tabulated, clients) {
-			continue
-		}
-		cell := func(format string, figure func(bench.CrowdResult) float64) string {
-			var parts []string
-			for _, curve := range c {
-				parts = append(parts, fmt.Sprintf(format, figure(curve[i])))
-			}
-			return strings.Join(parts, ", ")
-		}
-		rows.add(fmt.Sprint(setUp, " | ", clients), "%s | %s | %s | %s",
-			cell("%.0f", perSecond), cell("%.1f", func(r bench.CrowdResult) float64 { return r.Requests }),
-			cell("%.0f", longestWait), cell("%.0f", func(r bench.CrowdResult) float64 { return float64(r.MostPassed) }))
+	for l, curve := range c {
+		few, many := curve[slices.Index(contenders, fewContenders)], curve[slices.Index(contenders, manyContenders)]
+		name := setUp + " | " + libraries[l].name
+		rows.add(name, "%.0f (%.0f)", few.PerSecond, many.PerSecond)
+		rows.add(name, "%.1f (%.1f)", few.Requests, many.Requests)
+		rows.add(name, "%.0f (%.0f)", longestWait(few), longestWait(many))
 	}
 }
 
@@ -123,20 +130,22 @@ func plotContention(all []curves) string {
 	svg := new(strings.Builder)
 	fmt.Fprintf(svg, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="11">
 <style>text { fill: #333 } line { stroke: #8884 } polyline { fill: none; stroke-width: 2 }
-.redlock { stroke: #c33 } .redsync { stroke: #38c; stroke-dasharray: 6 3 }
-.rueidislock { stroke: #888; stroke-dasharray: 2 2 }
 @media (prefers-color-scheme: dark) { text { fill: #ddd } }</style>
-`, panelWidth*len(all), 2*panelHeight+30)
+`, panelWidth*len(all), 2*panelHeight+45)
 	for i, library := range libraries {
-		fmt.Fprintf(svg, `<polyline class="%s" points="%d,12 %d,12"/><text x="%d" y="16">%[1]s</text>`+"\n",
-			library.name, 45+110*i, 70+110*i, 75+110*i)
+		x := 20 + 175*i
+		fmt.Fprintf(svg, `<polyline %s points="%d,12 %d,12"/><text x="%d" y="16">%s</text>`+"\n",
+			library.style, x, x+25, x+30, library.name)
 	}
 	for s, c := range all {
-		c.panel(svg, s, 0, setUps[s].name+": locks/s", []float64{0, 250, 500}, func(v float64) float64 { return v / 500 },
-			perSecond)
-		c.panel(svg, s, 1, "longest wait, ms", []float64{1, 10, 100, 1000, 10000},
+		c.panel(svg, s, 0, setUps[s].title+": locks/s", []float64{0, 250, 500},
+			func(v float64) float64 { return v / 500 }, perSecond)
+		c.panel(svg, s, 1, "longest wait, ms (log scale)", []float64{1, 10, 100, 1000, 10000},
 			func(v float64) float64 { return math.Log10(max(v, 1)) / 4 }, longestWait)
 	}
+	fmt.Fprintf(svg, `<text x="20" y="%d">Each contender holds one lock for %v, without a pause. `+
+		"Each point is one run of %v, which cuts off longer waits.</text>\n",
+		2*panelHeight+38, bench.CrowdHold, bench.CrowdTime)
 	return svg.String() + "</svg>\n"
 }
 
@@ -162,7 +171,7 @@ func (c curves) panel(
 		for i, r := range curve {
 			points = append(points, fmt.Sprintf("%d,%.0f", x(i), y(figure(r))))
 		}
-		fmt.Fprintf(svg, `<polyline class="%s" points="%s"/>`+"\n", libraries[l].name, strings.Join(points, " "))
+		fmt.Fprintf(svg, `<polyline %s points="%s"/>`+"\n", libraries[l].style, strings.Join(points, " "))
 	}
 	svg.WriteString("</g>\n")
 }

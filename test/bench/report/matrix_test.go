@@ -18,30 +18,31 @@ var matrixTemplate string
 // or when a warm acquire of redlock takes more than one round trip.
 func BenchmarkMatrix(b *testing.B) { writeSection(b, matrixSection(b)) }
 
-// minPublishedRTT leaves out the rows that mostly show the overhead of the relay.
-const minPublishedRTT = 10 * time.Millisecond
+// publishedRTT selects the rows. Shorter times mostly show the relay, and longer ones the same round trips.
+const publishedRTT = 30 * time.Millisecond
 
 func matrixSection(b *testing.B) string {
 	var rows table
 	for _, row := range matrix.Run(b) {
 		typical := row.TTL == 0 && row.TLS == (row.Nodes > 1)
-		if !typical || row.RTT < minPublishedRTT {
+		if !typical || row.RTT != publishedRTT {
 			continue
 		}
 		transport := "TCP"
 		if row.TLS {
 			transport = "TLS"
 		}
-		name := fmt.Sprintf("%d ms | %d, %s", row.RTT.Milliseconds(), row.Nodes, transport)
+		name := fmt.Sprintf("%d, %s", row.Nodes, transport)
 		for _, cell := range row.Cells {
 			rows.add(name, "%s", formatCell(cell))
 		}
 		if row.Nodes > 1 {
-			rows.add(name, "n/a")
+			rows.add(name, "n/a | n/a")
 		}
 	}
 	return render(b, matrixTemplate, map[string]any{
-		"Rows": rows, "Samples": matrix.WarmSamples, "Idle": fmt.Sprintf("%g s", matrix.IdleTime.Seconds()),
+		"Rows": rows, "RTT": publishedRTT.Milliseconds(),
+		"Samples": matrix.WarmSamples, "Idle": fmt.Sprintf("%g s", matrix.IdleTime.Seconds()),
 	})
 }
 

@@ -4,8 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,60 +26,95 @@ func TestChart_Current(t *testing.T) {
 	}
 }
 
-// A barGroup is one panel of the chart. It has a figure for each of libraries.
+// A barGroup is one panel of the chart.
 type barGroup struct {
 	title, unit string
-	figures     []float64
+	figures     []bench.Figure
 }
 
-// headlineFigures reads the chart's figures from the page.
-func headlineFigures(tb testing.TB) []barGroup {
+// headlineFigures reads the chart's figures from the page. It returns the panels by row.
+func headlineFigures(tb testing.TB) [][2]barGroup {
 	tb.Helper()
-	uncontended := func(callers int) (figures []float64) {
-		for _, library := range libraries {
-			figures = append(figures, bench.PublishedThroughput(tb, root, library.name, callers))
-		}
-		return figures
+	uncontended := func(title string, nodes, callers int) barGroup {
+		return barGroup{title, "lock/unlock cycles per second", bench.PublishedThroughput(tb, root, nodes, callers)}
 	}
-	rows := pages.Rows(tb, root, "Set-up", "Contenders", "Locks per second")
-	row := rows[slices.IndexFunc(rows, func(row []string) bool { return row[0] == "1 node" && row[1] == "8" })]
-	contended := func(column int) (figures []float64) {
-		for text := range strings.SplitSeq(row[column], ", ") {
-			figure, err := strconv.ParseFloat(text, 64)
-			require.NoError(tb, err)
-			figures = append(figures, figure)
-		}
-		return figures
-	}
-	return []barGroup{
-		{"1 caller", "lock/unlock cycles per second", uncontended(1)},
-		{"64 callers, each with its own lock", "lock/unlock cycles per second", uncontended(64)},
-		{"8 contenders for one lock", "locks per second", contended(2)},
-		{"8 contenders for one lock", "longest wait in ms; shorter is better", contended(4)},
+	rows := pages.Rows(tb, root, "Servers", "Library", "Locks per second")
+	contended := fmt.Sprintf("One server, %d contenders that retake one lock without a pause", fewContenders)
+	return [][2]barGroup{
+		{
+			uncontended("One server, 1 caller", 1, 1),
+			uncontended("One server, 64 callers, each with its own lock", 1, 64),
+		},
+		{
+			uncontended("Quorum of five servers, 1 caller", bench.Nodes, 1),
+			uncontended("Quorum of five servers, 64 callers, each with its own lock", bench.Nodes, 64),
+		},
+		{
+			{contended, "locks per second", bench.Figures(tb, rows, "1", 2)},
+			{contended, fmt.Sprintf("longest wait in ms, in one run that ends after %v; shorter is better", bench.CrowdTime),
+				bench.Figures(tb, rows, "1", 4)},
+		},
 	}
 }
+
+// The layout of the chart.
+const groupWidth, titleHeight, lineHeight, labelWidth, barWidth = 440, 56, 18, 185, 195
 
 // chart draws the headline figures, each group on its own scale. It can be read on a light and on a dark page.
 func chart(tb testing.TB) string {
 	tb.Helper()
-	const groupWidth, groupHeight, lineHeight, barWidth = 360, 110, 18, 210
-	svg := new(strings.Builder)
-	fmt.Fprintf(svg, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">
+	body := new(strings.Builder)
+	top := 0
+	for _, row := range headlineFigures(tb) {
+		for i, group := range row {
+			group.draw(body, i*groupWidth, top)
+		}
+		top += titleHeight + len(row[0].figures)*lineHeight
+	}
+	for _, note := range footnotes(tb) {
+		top += lineHeight
+		fmt.Fprintf(body, `<text x="4" y="%d">%s</text>`+"\n", top-6, note)
+	}
+	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d"
+ font-family="sans-serif" font-size="12">
 <style>text { fill: #333 } rect { fill: #9ab } .redlock { fill: #c33 }
 @media (prefers-color-scheme: dark) { text { fill: #ddd } rect { fill: #678 } .redlock { fill: #e66 } }</style>
-`, 2*groupWidth, 2*groupHeight)
-	for i, group := range headlineFigures(tb) {
-		fmt.Fprintf(svg, `<g transform="translate(%d,%d)">`+"\n", i%2*groupWidth, i/2*groupHeight)
-		fmt.Fprintf(svg, `<text x="4" y="16" font-weight="bold">%s</text><text x="4" y="32">%s</text>`+"\n",
-			group.title, group.unit)
-		for l, figure := range group.figures {
-			y := 52 + l*lineHeight
-			length := figure / slices.Max(group.figures) * barWidth
-			fmt.Fprintf(svg, `<text x="74" y="%d" text-anchor="end">%s</text>`, y, libraries[l].name)
-			fmt.Fprintf(svg, `<rect class="%s" x="80" y="%d" width="%.0f" height="12"/>`, libraries[l].name, y-10, length)
-			fmt.Fprintf(svg, `<text x="%.0f" y="%d">%.0f</text>`+"\n", 86+length, y, figure)
-		}
-		svg.WriteString("</g>\n")
+%s</svg>
+`, 2*groupWidth, top, body)
+}
+
+// footnotes returns the conditions that the titles have no room for.
+func footnotes(tb testing.TB) []string {
+	tb.Helper()
+	text, err := os.ReadFile(filepath.Join(root, pageFile))
+	require.NoError(tb, err)
+	cores := regexp.MustCompile(`\d+ cores`).Find(text)
+	return []string{
+		fmt.Sprintf("The servers and the callers share %s, over loopback. ", cores) +
+			"By URI, redlock opens its own connections; the client is go-redis.",
+		"AutoPipeline is an experimental mode of go-redis. Only rueidislock renews and watches its locks here.",
+		fmt.Sprintf("Contenders hold the lock for %v. redsync retries after 50 to 250ms, and bsm/redislock after %v. ",
+			bench.CrowdHold, bench.RedislockRetry) + "Each panel has its own scale.",
 	}
-	return svg.String() + "</svg>\n"
+}
+
+func (g barGroup) draw(svg *strings.Builder, left, top int) {
+	fmt.Fprintf(svg, `<g transform="translate(%d,%d)">`+"\n", left, top)
+	fmt.Fprintf(svg, `<text x="4" y="16" font-weight="bold">%s</text><text x="4" y="32">%s</text>`+"\n", g.title, g.unit)
+	largest := 0.0
+	for _, figure := range g.figures {
+		largest = max(largest, figure.Value)
+	}
+	for i, figure := range g.figures {
+		y := titleHeight - 4 + i*lineHeight
+		length := figure.Value / largest * barWidth
+		class := "peer"
+		if isOurs(figure.Library) {
+			class = "redlock"
+		}
+		fmt.Fprintf(svg, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelWidth-6, y, figure.Library)
+		fmt.Fprintf(svg, `<rect class="%s" x="%d" y="%d" width="%.0f" height="12"/>`, class, labelWidth, y-10, length)
+		fmt.Fprintf(svg, `<text x="%.0f" y="%d">%.0f</text>`+"\n", labelWidth+length+6, y, figure.Value)
+	}
+	svg.WriteString("</g>\n")
 }

@@ -23,22 +23,22 @@ func BenchmarkDeployments(b *testing.B) { writeSection(b, deploymentsSection(b))
 func BenchmarkRecipes(b *testing.B) { writeSection(b, recipesSection(b)) }
 
 func deploymentsSection(b *testing.B) string {
-	d := bench.CompareDeployments(b)
+	var cluster table
+	for _, turns := range bench.CompareOnCluster(b) {
+		checkFailures(b, turns)
+		cluster.add(turns.Name(), "%.0f", turns.PerSecond())
+	}
+	guard := bench.GuardRatio(b)
 	if b.Failed() {
 		b.FailNow()
 	}
-	var rows table
-	rows.add("Existing client, one server, 1 caller", "Latency relative to bsm/redislock | %.2f", d.ClientLatency)
-	rows.add("The same, 64 callers", "Throughput relative to bsm/redislock | %.2f", d.ClientThroughput)
-	rows.add("Cluster of three shards, 64 callers", "Throughput relative to redsync | %.2f", d.Cluster)
-	rows.add("Restart guard, 64 callers", "Throughput relative to no guard | %.2f", d.Guard)
-	return render(b, deploymentsTemplate, map[string]any{"Rows": rows})
+	return render(b, deploymentsTemplate, map[string]any{
+		"Cluster": cluster, "Guard": fmt.Sprintf("%.0f%%", 100*guard), "Rounds": bench.DeploymentRounds,
+	})
 }
 
 func recipesSection(b *testing.B) string {
-	r := bench.MeasureRecipes(b)
 	return render(b, recipesTemplate, map[string]any{
-		"LeaderChange": fmt.Sprintf("%.2f", r.LeaderChangeRatio()), "Group": fmt.Sprintf("%.2f", r.GroupRoundTrips()),
-		"RTT": bench.RecipeRTT.Milliseconds(), "Samples": bench.RecipeSamples,
+		"Times": bench.MeasureRecipes(b), "RTT": bench.RecipeRTT.Milliseconds(), "Samples": bench.RecipeSamples,
 	})
 }

@@ -5,17 +5,16 @@ package report
 import (
 	_ "embed"
 	"fmt"
-	"maps"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/redlock-go/redlock/test/bench"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 func TestMain(m *testing.M) {
@@ -30,21 +29,26 @@ var page string
 // BenchmarkReport writes all figures. It runs once, whatever -benchtime says. Each part
 // is a benchmark of its own, so that its servers and locks are gone before the next.
 func BenchmarkReport(b *testing.B) {
-	speeds := besidePeers(b)
+	server := servers.Start(b, servers.Installed, servers.Options{}).Version(b.Context())
+	var throughput string
+	b.Run("throughput", func(b *testing.B) { throughput = throughputSection(b) })
 	stressed := underStress(b)
-	var handOffs map[string]time.Duration
-	b.Run("hand-off", func(b *testing.B) { handOffs = bench.HandOffs(b, slices.Sorted(maps.Keys(bench.Contenders))...) })
-	var contention, shared, distant, deployments, recipes string
+	var handOffs table
+	b.Run("handoff", func(b *testing.B) { handOffs = handOffRows(b) })
+	var contention, shared, distant, deployments, recipes, renewal string
 	b.Run("contention", func(b *testing.B) { contention = contentionSection(b) })
 	b.Run("shared", func(b *testing.B) { shared = sharedSection(b) })
 	b.Run("matrix", func(b *testing.B) { distant = matrixSection(b) })
 	b.Run("deployments", func(b *testing.B) { deployments = deploymentsSection(b) })
 	b.Run("recipes", func(b *testing.B) { recipes = recipesSection(b) })
+	b.Run("renewal", func(b *testing.B) { renewal = renewalSection(b) })
 	text := render(b, page, map[string]any{
-		"Speeds": speeds, "Stressed": stressed, "HandOffs": handOffs, "Renewed": renewed(b), "Matrix": distant,
+		"Throughput": throughput, "Stressed": stressed, "HandOffs": handOffs, "Renewal": renewal, "Matrix": distant,
 		"Deployments": deployments, "Recipes": recipes, "Contention": contention, "Shared": shared,
+		"Machine": fmt.Sprintf("%d cores of %s, with %s and %s", runtime.NumCPU(), processor(), runtime.Version(), server),
 	})
 	if b.Failed() {
+		fmt.Print(text)
 		b.Fatal("the page is not written")
 	}
 	writePage(b, text)
@@ -73,68 +77,31 @@ func (t *table) add(name any, format string, args ...any) {
 
 func (t table) String() string { return strings.Join(t, "\n") }
 
-// p99 returns that percentile of the latency, in milliseconds.
-func p99(turns bench.Turns) string {
-	took := turns.Latency(0.99).Seconds() * 1000
-	if took >= 10 {
-		return fmt.Sprintf("%.0f", took)
+// checkFailures fails the benchmark if a call of this library has failed. It logs the failures of a peer.
+func checkFailures(b *testing.B, turns bench.Turns) {
+	report := b.Logf
+	if isOurs(turns.Name()) {
+		report = b.Errorf
 	}
-	return fmt.Sprintf("%.2g", took)
-}
-
-// besidePeers compares the contestants, and what the servers can do at all.
-func besidePeers(b *testing.B) (rows table) {
-	for _, callers := range bench.PublishedCallers {
-		b.Run(fmt.Sprint(callers), func(b *testing.B) {
-			c := bench.Rounds{Callers: callers, N: 7, Turn: time.Second}.Compare(b)
-			noneFailed(b, c.Redlock)
-			for _, turns := range []bench.Turns{c.Redlock, c.Redsync, c.Rueidislock, c.FanOut} {
-				rows.add(strings.TrimSuffix(turns[0].Name, "-fail-fast"), "%.0f (%s)", turns.PerSecond(), p99(turns))
-			}
-			rows.add("ceiling", "%.0f", c.Ceiling)
-			rows.add("ceiling with batches", "%.0f", c.BatchedCeiling)
-			rows.add("*Allocations of redlock per cycle*", "%.0f", c.Redlock.Mallocs())
-		})
-	}
-	return rows
-}
-
-func noneFailed(b *testing.B, turns bench.Turns) {
 	if n := turns.Failed(); n > 0 {
-		b.Errorf("%d tries have failed", n)
+		report("%s: %d attempts have failed", turns.Name(), n)
 	}
 }
 
-// stresses are the circumstances that are measured beside the best ones.
-var stresses = []struct {
-	name    string
-	network bench.Network
-	fault   *bench.Fault
-	cores   int // 0: all
-}{
-	{name: "One node killed", fault: &bench.Faults[0]},
-	{name: "One frozen", fault: &bench.Faults[1]},
-	{name: "One 200 ms away", network: bench.Network{Delay: 200 * time.Millisecond}},
-	{name: "One 2 ms away", network: bench.Network{Delay: 2 * time.Millisecond}},
-	{name: "TLS", network: bench.Network{TLS: true}},
-	{name: "GOMAXPROCS=1", cores: 1},
-}
+func isOurs(library string) bool { return library == bench.ByURI || library == bench.ThroughClient }
 
-// underStress compares with the one peer that does not wait for a minority either.
-func underStress(b *testing.B) (rows table) {
-	for _, s := range stresses {
-		for _, callers := range bench.PublishedCallers {
-			b.Run(fmt.Sprint(s.name, ",", callers), func(b *testing.B) {
-				q := s.network.Start(b, callers)
-				defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(s.cores))
-				if s.fault != nil {
-					s.fault.Begin(b, q.Servers[0])
-					defer s.fault.Repair(b, q.Servers[0])
-				}
-				turns := bench.Rounds{Callers: callers, N: 3, Turn: time.Second}.Alternate(b, q.Redlock(), q.RedsyncFailFast())
-				noneFailed(b, turns[0])
-				rows.add(s.name, "%.0f (%.0f)", turns[0].PerSecond(), turns[1].PerSecond())
-			})
+// handOffRows compares the libraries that do not poll.
+func handOffRows(b *testing.B) (rows table) {
+	for _, nodes := range bench.PublishedNodes {
+		names := []string{bench.ByURI, bench.ThroughClient}
+		if nodes == 1 {
+			names = append(names, bench.Rueidislock)
+		}
+		for _, took := range (bench.SetUp{Nodes: nodes}).Start(b, 0).HandOffs(b, names...) {
+			rows.add(nodes, "%d", took.Microseconds())
+		}
+		if nodes > 1 {
+			rows.add(nodes, "n/a")
 		}
 	}
 	return rows

@@ -2,6 +2,7 @@ package report
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,11 +23,25 @@ const (
 	heldFor = time.Minute
 )
 
+//go:embed renewal.tmpl
+var renewalTemplate string
+
+// BenchmarkRenewal regenerates only the section on renewal.
+func BenchmarkRenewal(b *testing.B) { writeSection(b, renewalSection(b)) }
+
+func renewalSection(b *testing.B) string {
+	rows := renewed(b)
+	if b.Failed() {
+		b.FailNow()
+	}
+	return render(b, renewalTemplate, map[string]any{"Rows": rows})
+}
+
 // renewed has one process keep many locks.
 func renewed(b *testing.B) (rows table) {
 	for _, n := range []int{10_000, 100_000, 1_000_000} {
 		b.Run(fmt.Sprint("renewed-", n), func(b *testing.B) {
-			q := bench.Start(b, 1)
+			q := bench.Start(b, 0) // the buffers of idle clients would shrink, and hide the memory of the locks
 			heap, memory := bench.Heap(), ofServers(b, q, "used_memory")
 			locks := bench.TakeMany(b, n, func(resource string) (*redlock.Lock, error) {
 				return take(b.Context(), q.Manager, resource)
@@ -58,8 +73,8 @@ func renewalsPerSecond(b *testing.B, q *bench.Quorum) (perSecond []int) {
 
 // ofServers is the sum of some fields of INFO, over all servers.
 func ofServers(b *testing.B, q *bench.Quorum, fields ...string) (sum float64) {
-	for _, client := range q.Clients {
-		text, err := client.Info(b.Context()).Result()
+	for _, s := range q.Servers {
+		text, err := s.Client.Info(b.Context()).Result()
 		if err != nil {
 			b.Fatal(err)
 		}

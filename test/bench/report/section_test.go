@@ -1,10 +1,8 @@
 package report
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"text/template"
@@ -23,7 +21,7 @@ func writePage(b *testing.B, text string) {
 	require.NoError(b, os.WriteFile(filepath.Join(root, chartFile), []byte(chart(b)), 0o644))
 }
 
-// writeSection updates one section of the page and keeps the others.
+// writeSection updates one section of the page and keeps the others. The page names one machine, so use that.
 func writeSection(b *testing.B, section string) {
 	old, err := os.ReadFile(filepath.Join(root, pageFile))
 	require.NoError(b, err)
@@ -40,9 +38,8 @@ func replaceSection(doc, section string) string {
 	return before + "\n" + section
 }
 
-// render executes a template with data and a description of the machine.
+// render executes a template with data.
 func render(b *testing.B, source string, data map[string]any) string {
-	data["Machine"] = fmt.Sprintf("%d cores of %s with %s", runtime.NumCPU(), processor(), runtime.Version())
 	var text strings.Builder
 	if err := template.Must(template.New("").Parse(source)).Execute(&text, data); err != nil {
 		b.Fatal(err)
