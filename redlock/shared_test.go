@@ -368,6 +368,24 @@ func TestShared_WriterGone(t *testing.T) {
 	})
 }
 
+// On a cluster, the release of the last reader wakes a waiting writer.
+func TestShared_ClusterWakesWriter(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		reader := c.mustLock(c.newManager(), slotTag, asReader)
+		writer := c.newManager()
+		served := make(chan error, 1)
+		go func() { served <- writer.Do(t.Context(), slotTag, noWork) }()
+		faketime.Advance(5 * time.Second)
+		require.Equal(t, "writers served beside the reader", len(served), 0)
+
+		require.NoError(t, reader.Unlock(t.Context()))
+		released := time.Now()
+		require.NoError(t, require.Receive(t, "the writer", served))
+		require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rtt)
+	})
+}
+
 // Overlapping readers do not starve a writer, nor writers the readers, and they never hold together.
 func TestShared_NoStarvation(t *testing.T) {
 	t.Parallel()

@@ -18,8 +18,8 @@ type push struct {
 
 // pubsub answers the commands of publish and subscribe. It reports whether this
 // is one: what is wrong with one that is not well-formed, or has no place in a
-// script, miniredis says. Sharded channels differ from the others only in the
-// names of their messages.
+// script, miniredis says. A connection has either sharded channels or others, and
+// receives only the messages of that kind.
 func (n *Node) pubsub(s *session, peer *server.Peer, name string, args []string) bool {
 	direct := peer == s.peer
 	switch {
@@ -40,6 +40,7 @@ func (n *Node) pubsub(s *session, peer *server.Peer, name string, args []string)
 }
 
 func (n *Node) subscribe(s *session, kind string, channels []string) {
+	s.sharded = kind == "ssubscribe"
 	for _, channel := range channels {
 		if !slices.Contains(s.channels, channel) {
 			s.channels = append(s.channels, channel)
@@ -106,11 +107,15 @@ func (n *Node) publish(peer *server.Peer, kind string, args []string) bool {
 	channel, payload := args[0], args[1]
 	message := fmt.Appendf(nil, "*3\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n",
 		len(kind), kind, len(channel), channel, len(payload), payload)
+	receivers := 0
 	for _, s := range n.subscribers[channel] {
-		n.pushes = append(n.pushes, push{s, message})
+		if s.sharded == (kind == "smessage") {
+			n.pushes = append(n.pushes, push{s, message})
+			receivers++
+		}
 	}
 	n.changed.Broadcast()
-	peer.WriteInt(len(n.subscribers[channel]))
+	peer.WriteInt(receivers)
 	return true
 }
 

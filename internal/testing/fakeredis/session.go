@@ -24,6 +24,7 @@ type session struct {
 	asking        bool     // the last command was ASKING
 	readOnly      bool     // it has sent READONLY
 	channels      []string // it has subscribed to
+	sharded       bool     // it has done so with SSUBSCRIBE
 	peer          *server.Peer
 	out           bytes.Buffer // what peer writes
 	open          bool
