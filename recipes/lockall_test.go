@@ -130,3 +130,23 @@ func TestLockAll_LostWhileWaiting(t *testing.T) {
 		n.wantKeys("c")
 	})
 }
+
+// So does the loss of a lock that the call had to wait for.
+func TestLockAll_AwaitedLockLost(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		b := n.hold("b")
+		n.hold("c")
+		m := n.manager()
+		ctx := timeout(t, 9*time.Second)
+		done := background(func() error { return errOf(recipes.LockAll(ctx, m, abc)) })
+		faketime.Sleep(time.Second)
+		require.NoError(t, b.Unlock(t.Context()))
+		faketime.Sleep(time.Second)
+		require.Equal(t, "len(Held)", len(m.Held()), 2)
+
+		require.NoError(t, n.manager().ForceUnlock(t.Context(), "b"))
+		require.ErrorIs(t, <-done, redlock.ErrLost)
+		require.NoError(t, ctx.Err())
+		n.wantKeys("c")
+	})
+}
