@@ -47,6 +47,7 @@ func checkHandoffs(r *run) (found []violation) {
 					if idle := v.within(healthy); idle.length() > r.handoffTime() {
 						late := violated(nil, "%q was free for %v %v, while callers waited", resource, idle.length(), idle)
 						late.delay = idle.length() - r.handoffTime()
+						late.after = r.holdUntil(resource, v.from)
 						found = append(found, late)
 					}
 				}
@@ -54,6 +55,16 @@ func checkHandoffs(r *run) (found []violation) {
 		}
 	}
 	return found
+}
+
+// holdUntil returns the hold of a resource that has ended at the given time, or nil.
+func (r *run) holdUntil(resource string, end time.Duration) *hold {
+	for _, h := range r.allHolds() {
+		if h.caller.resource == resource && h.to == end {
+			return h
+		}
+	}
+	return nil
 }
 
 // handoffTime returns ten round trips. In a quorum, the far node decides when the near ones differ. That happens if
