@@ -136,7 +136,7 @@ postgresql: ## Unpack PostgreSQL under .bin unless it is installed
 	@command -v postgres >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || \
 		scripts/servers.sh postgresql
 
-lint: $(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities
+lint: $(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities, and report old pins
 	@status=0; \
 	unformatted=$$(gofmt -l */); \
 	[ -z "$$unformatted" ] || { echo "not gofmt-ed: $$unformatted"; status=1; }; \

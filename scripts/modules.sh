@@ -3,7 +3,7 @@
 #
 #   scripts/modules.sh pin COMMIT DIR...   require the root module at COMMIT, then tidy
 #   scripts/modules.sh tidy DIR...         go mod tidy
-#   scripts/modules.sh check DIR...        compare with the tags, then go mod tidy -diff
+#   scripts/modules.sh check DIR...        compare with the tags and the library, then go mod tidy -diff
 #
 # The root module is read from this repository, so its commits and tags need not be pushed.
 # Works with bash 3.2.
@@ -60,12 +60,22 @@ version_of() {
 	fi
 }
 
+# commit_of is the inverse of version_of.
+commit_of() {
+	if [[ $1 =~ [-.][0-9]{14}-([0-9a-f]{12})$ ]]; then
+		echo "${BASH_REMATCH[1]}"
+	else
+		echo "refs/tags/$1"
+	fi
+}
+
 # check_rank fails if a tag outranks a version of the root module but lacks its commit.
 # The go command selects the higher version, so users would get code that is too old.
 # A retract directive does not help, because it is read only from the highest version. If a pushed
 # tag is in the history of main and a release must wait, make pin writes versions that outrank it.
 check_rank() {
-	local version=$1 commit=${1##*-} base tag
+	local version=$1 commit base tag
+	commit=$(commit_of "$version")
 	if [[ $version =~ ^v0\.0\.0-[0-9]{14}- ]]; then
 		base=
 	elif [[ $version =~ ^(v[0-9]+\.[0-9]+)\.([0-9]+)-0\.[0-9]{14}- ]]; then
@@ -74,7 +84,6 @@ check_rank() {
 		base=${BASH_REMATCH[1]}
 	else
 		base=$version
-		commit=refs/tags/$version
 	fi
 	[ -z "$base" ] || has_tag "$base" || fail "$version needs the tag $base; run git fetch --tags"
 	for tag in $(root_tags); do
@@ -84,14 +93,29 @@ check_rank() {
 	done
 }
 
-# check_tags compares the requirements and the changelog with the tags. A version that
-# only the changelog names invites a tag on an old commit.
-check_tags() {
+# report_lag prints how many commits of the library the pin of a module lacks. That is no
+# failure, because a change must be on main before it can be pinned.
+report_lag() {
+	local dir=$1 version=$2 file count
+	local library=('*.go' '*.lua' go.mod ':!*_test.go' ':!*/testdata/*' ':!internal/testing' ':!examples')
+	! grep -q "$root_module =>" "$dir/go.mod" || return 0 # it always uses the checkout
+	for file in $(git ls-files '*/go.mod'); do
+		library+=(":!${file%go.mod}")
+	done
+	count=$(git rev-list --count --no-merges "$(commit_of "$version")..HEAD" -- "${library[@]}")
+	[ "$count" = 0 ] || echo "$dir: the pin lacks $count of the library's commits; run make pin once they are on main"
+}
+
+# check_versions compares the pins and the changelog with the tags, and the pins with the library.
+# A version that only the changelog names invites a tag on an old commit.
+check_versions() {
 	local dir version
 	has_history || return 0
 	for dir in "$@"; do
 		version=$(awk -v module="$root_module" '{ sub(/^require /, "") } $1 == module { print $2 }' "$dir/go.mod")
-		[ -z "$version" ] || check_rank "$version"
+		[ -n "$version" ] || continue
+		check_rank "$version"
+		report_lag "$dir" "$version"
 	done
 	for version in $(sed -n 's/^## \[\{0,1\}v\{0,1\}\([0-9]*\.[0-9]*\.[^] ]*\).*/v\1/p' CHANGELOG.md); do
 		has_tag "$version" || fail "CHANGELOG.md names $version, which has no tag; run git fetch --tags, or leave the heading to make release"
@@ -121,7 +145,7 @@ pin)
 	;;
 tidy) ;;
 check)
-	check_tags "${@:2}"
+	check_versions "${@:2}"
 	flags=-diff
 	;;
 *) fail "usage: pin COMMIT DIR... | tidy DIR... | check DIR..." ;;

@@ -3,6 +3,8 @@ package release_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
 // The check fails for a tag that outranks a requirement but lacks its code, until the pin outranks the tag.
@@ -33,6 +35,37 @@ func TestModules_TagOnBranch(t *testing.T) {
 	repo.run("scripts/modules.sh", "check", "adapter")
 	if changelog := repo.run("git", "show", "v0.2.0:CHANGELOG.md"); !strings.Contains(changelog, "\n## 0.2.0 - ") {
 		t.Errorf("the changelog lacks the release:\n%s", changelog)
+	}
+}
+
+// The check counts the commits of the library that a pin lacks, and does not fail for them.
+func TestModules_OldPin(t *testing.T) {
+	t.Parallel()
+	for name, pin := range map[string][]string{
+		"commit":  {"scripts/modules.sh", "pin", "HEAD", "adapter"},
+		"release": {"scripts/release.sh", "v0.1.0", "adapter", "adapter"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			repo := miniature(t)
+			check := func() string { return repo.run("scripts/modules.sh", "check", "adapter") }
+			repo.run(pin[0], pin[1:]...)
+			commit(repo, map[string]string{
+				"README.md":             "A library.\n",
+				"root_test.go":          "package root\n",
+				"internal/testing/a.go": "package testing\n",
+				"adapter/more.go":       "package adapter\n",
+			})
+			require.Equal(t, "the report without a change of the library", check(), "")
+
+			commit(repo, map[string]string{"fix.go": "package root\n"})
+			commit(repo, map[string]string{"internal/scripts/fix.lua": "return 1\n"})
+			require.Equal(t, "the report", check(),
+				"adapter: the pin lacks 2 of the library's commits; run make pin once they are on main")
+
+			repo.run("scripts/modules.sh", "pin", "HEAD", "adapter")
+			require.Equal(t, "the report for a new pin", check(), "")
+		})
 	}
 }
 
