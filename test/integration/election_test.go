@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -22,7 +23,8 @@ func TestElection_Observe(t *testing.T) {
 		err   error
 	}
 	observations := make(chan observation, 1000)
-	election := recipes.NewElection(openDefault(t, q.nodes...), name)
+	observer := open(t, q.nodes...)
+	election := recipes.NewElection(observer, name)
 	go func() {
 		for owner, err := range election.Observe(t.Context()) {
 			observations <- observation{owner, err}
@@ -35,15 +37,21 @@ func TestElection_Observe(t *testing.T) {
 		}
 	}
 	candidates := make(map[string]*process)
+	// Only the latest observation counts, because the keys of a term can outlast it.
 	awaitLeader := func(except string) string {
 		t.Helper()
-		for {
-			o := require.Receive(t, "a leader", observations)
-			if p := candidates[o.owner]; p != nil && o.owner != except {
-				require.Eventually(t, func() error { return p.do(t, "leads").err() })
-				return o.owner
+		var latest observation
+		require.Eventually(t, func() error {
+			for len(observations) > 0 {
+				latest = <-observations
 			}
-		}
+			p := candidates[latest.owner]
+			if p == nil || latest.owner == except {
+				return fmt.Errorf("Observe = %q, %v; want a new leader", latest.owner, latest.err)
+			}
+			return p.do(t, "leads").err()
+		})
+		return latest.owner
 	}
 
 	awaitError(recipes.ErrNoLeader)
@@ -56,6 +64,14 @@ func TestElection_Observe(t *testing.T) {
 	}
 	first := awaitLeader("")
 
+	// A leader that resigns is elected again unless others wait. It can still be listed itself.
+	require.Eventually(t, func() error {
+		state, err := observer.Inspect(t.Context(), name)
+		if len(state.Waiters) != 2 || slices.Contains(state.Waiters, state.Owner) {
+			return fmt.Errorf("Inspect = %+v, %v; want the other two candidates to wait", state, err)
+		}
+		return nil
+	})
 	candidates[first].do(t, "resign")
 	second := awaitLeader(first)
 
