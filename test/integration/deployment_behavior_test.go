@@ -251,18 +251,23 @@ func testList(t *testing.T, d deployment) {
 	}
 	acquire(t, holder, t.Name())
 	m := d.open(t)
+	describes := func(got redlock.ListedLock, lock *redlock.Lock) bool {
+		return got.Resource == lock.Resource() && got.Owner == cfg.Owner && got.Nodes == len(cfg.Nodes) && got.Remaining > 0
+	}
+	awaitListing := func(waiting int) {
+		t.Helper()
+		require.Eventually(t, func() error {
+			listing, err := m.List(t.Context(), prefix)
+			complete := err == nil && len(listing.Failed) == 0
+			if !complete || !slices.EqualFunc(listing.Locks, locks, describes) || listing.Locks[0].Waiting != waiting {
+				return fmt.Errorf("List = %+v, %v; want %v and %d waiting", listing, err, locks, waiting)
+			}
+			return nil
+		})
+	}
+	awaitListing(0) // the waiter's attempt could take a node that the holder's has not reached yet
 	waiter := startWaiter(t, m, locks[0].Resource())
-	require.Eventually(t, func() error {
-		listing, err := m.List(t.Context(), prefix)
-		describes := func(got redlock.ListedLock, lock *redlock.Lock) bool {
-			return got.Resource == lock.Resource() && got.Owner == cfg.Owner && got.Nodes == len(cfg.Nodes) && got.Remaining > 0
-		}
-		complete := err == nil && len(listing.Failed) == 0
-		if !complete || !slices.EqualFunc(listing.Locks, locks, describes) || listing.Locks[0].Waiting != 1 {
-			return fmt.Errorf("List = %+v, %v; want %v and one waiter", listing, err, locks)
-		}
-		return nil
-	})
+	awaitListing(1)
 	require.NoError(t, locks[0].Unlock(t.Context()))
 	require.NoError(t, require.Receive(t, "the waiter", waiter))
 }
