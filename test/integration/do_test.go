@@ -54,7 +54,7 @@ func TestDo_MutualExclusion(t *testing.T) {
 func TestDo_NoExpiry(t *testing.T) {
 	t.Parallel()
 	q := shared(t, 3)
-	ctx, m := t.Context(), q.manager(t, redlock.Config{TTL: time.Second})
+	ctx, m := t.Context(), q.manager(t, redlock.Config{RenewInterval: 100 * time.Millisecond})
 	resource := newResource(t)
 	called := false
 	err := m.Do(ctx, resource, func(ctx context.Context, lock *redlock.Lock) error {
