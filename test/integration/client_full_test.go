@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -78,8 +79,9 @@ func (c *sentinelConn) Write(p []byte) (int, error) {
 
 // A failover client that misses +switch-master gets no grant from the old master, which stays one.
 // TestSentinel_OldMaster in package redlock bounds the time that this takes.
+//
+// The test runs alone, because a call waits at most 250ms for a Sentinel, whatever the settings.
 func TestClient_MissedSwitch(t *testing.T) {
-	t.Parallel()
 	b := &testbed{
 		sentinels: servers.StartSentinels(t, servers.Default, servers.SentinelOptions{Masters: []string{sentinelMaster}}),
 	}
@@ -124,12 +126,7 @@ func TestClient_MissedSwitch(t *testing.T) {
 
 	t.Run("deaf", func(t *testing.T) {
 		for _, f := range deaf {
-			repeatIfSlow(t, 250*time.Millisecond, func() error { // a call waits no longer for a Sentinel
-				if err := cycle(t.Context(), f.Manager, "job"); !errors.Is(err, redlock.ErrTaken) {
-					return fmt.Errorf("TryLock = %v, want ErrTaken", err)
-				}
-				return nil
-			})
+			requirelock.Taken(t, f.Manager, "job")
 		}
 	})
 	findsHolder := func(f follower) error {
