@@ -24,6 +24,7 @@ type dnsZone struct {
 }
 
 // dial implements [net.Resolver.Dial]. On a stream, each message follows its length.
+// The connection has no deadlines, so the resolver does not give up on a record that stalls.
 func (z *dnsZone) dial(context.Context, string, string) (net.Conn, error) {
 	client, server := net.Pipe()
 	go func() {
@@ -42,7 +43,7 @@ func (z *dnsZone) dial(context.Context, string, string) (net.Conn, error) {
 			server.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(data))), data...))
 		}
 	}()
-	return client, nil
+	return tunnel{client}, nil
 }
 
 // answer turns a query into its response.
