@@ -122,3 +122,20 @@ func TestBalancer_SlowDialer(t *testing.T) {
 		require.ErrorContains(t, err, "load balancer")
 	})
 }
+
+// A load balancer is refused at first use although its second master is much farther away than the first.
+func TestBalancer_DistantMaster(t *testing.T) {
+	t.Parallel()
+	bubble(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
+		const roundTrip = 45 * time.Millisecond // a new connection waits 100ms for a witness, which needs two
+		r.nodes[1].SetDelay(roundTrip/2, roundTrip/2)
+		var leads atomic.Pointer[func() int]
+		leadInTurn(&leads, 1, 0) // the first dial reaches node 0
+		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return r.net.DialContext(ctx, network, nodeAddress((*leads.Load())()))
+		}
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "redis.internal", Dialer: dial}}})
+		_, err := m.TryLock(t.Context(), "a")
+		require.ErrorContains(t, err, "load balancer")
+	})
+}
