@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -18,8 +17,9 @@ import (
 
 // The first call to a distant TLS server succeeds, with at most two round trips between
 // the TLS handshake and the acquire.
+//
+// The test runs alone, because the default timeouts must suffice.
 func TestDefaults_ColdTLS(t *testing.T) {
-	t.Parallel()
 	ca := servers.NewCA(t)
 	server := servers.Start(t, servers.Default, servers.Options{
 		Password: "secret",
@@ -34,30 +34,25 @@ func TestDefaults_ColdTLS(t *testing.T) {
 				relay := proxy.StartRelay(t, server.Addr, rtt)
 				node := redlock.Node{Host: loopback.Host, Port: relay.Port, Password: "secret", TLSConfig: ca.Config(t)}
 				cfg := redlock.Config{Nodes: []redlock.Node{node}, TTL: ttl}
-				repeatIfSlow(t, 2*time.Second, func() error { // the default ConnectTimeout
-					m := openConfig(t, cfg)
-					defer m.Close(t.Context())
-					before := relay.RoundTrips()
-					if _, err := m.TryLock(t.Context(), newResource(t)); err != nil {
-						return err
-					}
-					// The TLS 1.3 handshake and the acquire take one round trip each. The check for a load
-					// balancer takes two, concurrently on another connection.
-					// With a short TTL, the count can also include a second attempt.
-					if setup := relay.RoundTrips() - before - 4; ttl == 0 && setup > 2 {
-						return fmt.Errorf("%d round trips between TLS and the acquire, want at most 2", setup)
-					}
-					return nil
-				})
-				repeatIfSlow(t, 2*time.Second, func() error { return openConfig(t, cfg).Ping(t.Context()) })
+				m := openConfig(t, cfg)
+				acquire(t, m, newResource(t))
+				// The TLS 1.3 handshake and the acquire take one round trip each. The check for a load
+				// balancer takes two, concurrently on another connection.
+				// With a short TTL, the count can also include a second attempt.
+				if setup := relay.RoundTrips() - 4; ttl == 0 && setup > 2 {
+					t.Errorf("%d round trips between TLS and the acquire, want at most 2", setup)
+				}
+				closeManager(t, m)
+				require.NoError(t, openConfig(t, cfg).Ping(t.Context()))
 			})
 		}
 	}
 }
 
 // A call succeeds if its replies arrive while the process is stopped and the lock is still valid.
+//
+// The test runs alone, because a further delay can outlast the validity or a default timeout.
 func TestDefaults_ProcessPaused(t *testing.T) {
-	t.Parallel()
 	for _, tt := range []struct{ pause, ttl time.Duration }{
 		{pause: 300 * time.Millisecond, ttl: 10 * time.Second},
 		{pause: 3 * time.Second, ttl: 10 * time.Second},
@@ -66,35 +61,29 @@ func TestDefaults_ProcessPaused(t *testing.T) {
 	} {
 		for call, command := range map[string]string{"trylock": "SET", "extend": "EVAL", "unlock": "EVAL"} {
 			t.Run(fmt.Sprintf("%s,pause=%v,ttl=%v", call, tt.pause, tt.ttl), func(t *testing.T) {
-				t.Parallel()
-				// With a fifth of the TTL on top of the pause, a timeout or the validity can end first.
-				repeatIfSlow(t, tt.pause+tt.ttl/5, func() error {
-					q := shared(t, 1)
-					p := q.startProcess(t, processSpec{Resource: newResource(t), TTL: tt.ttl})
-					if call != "trylock" {
-						require.Eventually(t, func() error { return p.do(t, "trylock").err() })
-					}
-					replied := q.hold(proxy.ToClient, command, 0)
-					p.send(t, call)
-					select {
-					case <-replied:
-					case <-time.After(tt.ttl):
-						return errors.New("the lock has expired without a request")
-					}
-					p.pause(t)
-					q.restore(t)
-					time.Sleep(tt.pause)
-					p.resume(t)
-					return p.receive(t).err()
-				})
+				q := shared(t, 1)
+				p := q.startProcess(t, processSpec{Resource: newResource(t), TTL: tt.ttl})
+				t.Parallel() // only now, so that no case runs while the process of another starts
+				if call != "trylock" {
+					require.Eventually(t, func() error { return p.do(t, "trylock").err() })
+				}
+				replied := q.hold(proxy.ToClient, command, 0)
+				p.send(t, call)
+				require.Receive(t, "the reply", replied)
+				p.pause(t)
+				q.restore(t)
+				time.Sleep(tt.pause)
+				p.resume(t)
+				require.NoError(t, p.receive(t).err())
 			})
 		}
 	}
 }
 
 // The first call of a resumed process succeeds although a NAT has dropped its connections.
+//
+// The test runs alone, because the default timeouts must suffice.
 func TestDefaults_ConnectionsDropped(t *testing.T) {
-	t.Parallel()
 	const pause = 3 * time.Second
 	for name, drop := range map[string]func(*proxy.Proxy){
 		"silent":       (*proxy.Proxy).Silence,
@@ -103,19 +92,17 @@ func TestDefaults_ConnectionsDropped(t *testing.T) {
 	} {
 		for _, call := range []string{"trylock", "do"} {
 			t.Run(name+","+call, func(t *testing.T) {
-				t.Parallel()
-				repeatIfSlow(t, pause+2*time.Second, func() error { // the default timeouts are 2s
-					q := shared(t, 3)
-					p := q.startProcess(t, processSpec{Resource: newResource(t)})
-					p.pause(t)
-					time.Sleep(pause)
-					for _, node := range q.proxies {
-						drop(node)
-					}
-					p.send(t, call)
-					p.resume(t)
-					return p.receive(t).err()
-				})
+				q := shared(t, 3)
+				p := q.startProcess(t, processSpec{Resource: newResource(t)})
+				t.Parallel() // only now, so that no case runs while the process of another starts
+				p.pause(t)
+				time.Sleep(pause)
+				for _, node := range q.proxies {
+					drop(node)
+				}
+				p.send(t, call)
+				p.resume(t)
+				require.NoError(t, p.receive(t).err())
 			})
 		}
 	}
