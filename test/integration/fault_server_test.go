@@ -184,20 +184,25 @@ func TestFault_DataLoss(t *testing.T) {
 // The manager reconnects by itself to a server that closes idle connections.
 func TestFault_IdleTimeout(t *testing.T) {
 	t.Parallel()
-	q := own(t, 3, servers.Options{Config: []string{"timeout 1"}})
+	q := own(t, 3, servers.Options{})
 	m := q.manager(t, redlock.Config{})
+	setTimeout := func(seconds string) {
+		for _, s := range q.servers { // a server may close this connection too
+			require.Eventually(t, func() error { return s.Client.ConfigSet(t.Context(), "timeout", seconds).Err() })
+		}
+	}
 	for range 2 {
 		before := q.proxies[0].Count("HELLO")
+		setTimeout("1")
 		require.Eventually(t, func() error {
 			if q.proxies[0].Count("HELLO") == before {
 				return errors.New("the server has not hung up")
 			}
 			return nil
 		})
-		repeatIfSlow(t, time.Second, func() error { // by then the server may hang up again
-			require.Eventually(t, func() error { return m.Ping(t.Context()) })
-			return cycle(t.Context(), m, newResource(t))
-		})
+		setTimeout("0") // or a server could hang up again with a request in flight
+		require.Eventually(t, func() error { return m.Ping(t.Context()) })
+		require.NoError(t, cycle(t.Context(), m, newResource(t)))
 		q.wantVotes(t, m, 0, 1, 2)
 	}
 }
