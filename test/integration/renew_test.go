@@ -39,24 +39,27 @@ func TestRenew_AfterFailure(t *testing.T) {
 	q.wantFree(t, resource)
 }
 
-// Neither renewal nor Extend keeps a lock beyond WithMaxHold.
+// Neither renewal nor Extend keeps a lock beyond WithMaxHold, and its keys do not outlast it.
 func TestRenew_MaxHold(t *testing.T) {
 	t.Parallel()
-	const maxHold = 3 * shortTTL
+	const maxHold = 2 * longTTL
 	q := shared(t, 3)
-	m := q.manager(t, redlock.Config{TTL: shortTTL, RenewInterval: 50 * time.Millisecond})
-	var lock *redlock.Lock
-	var initial time.Time
-	repeatIfSlow(t, shortTTL/2, func() error {
-		lock = acquireRetrying(t, m, newResource(t), redlock.WithAutoRenew(), redlock.WithMaxHold(maxHold))
-		initial = lock.Until()
-		return lock.Extend(t.Context(), time.Hour) // limited without an error
-	})
+	m := q.manager(t, redlock.Config{RenewInterval: 50 * time.Millisecond})
+	lock := q.lock(t, m, redlock.WithAutoRenew(), redlock.WithMaxHold(maxHold))
+	initial := lock.Until()
+	require.NoError(t, lock.Extend(t.Context(), time.Hour)) // limited without an error
 	if until := lock.Until(); !until.After(initial) || time.Until(until) > maxHold {
 		t.Errorf("Until = %v, want a time after %v and within %v", until, initial, maxHold)
 	}
-	requirelock.Ended(t, lock, redlock.ErrExpired)
-	q.wantFree(t, lock.Resource())
+
+	brief := redlock.WithMaxHold(3 * shortTTL)
+	for _, lock := range []*redlock.Lock{
+		acquireRetrying(t, m, newResource(t), brief, redlock.WithAutoRenew(), redlock.WithTTL(shortTTL)),
+		acquireRetrying(t, m, newResource(t), brief), // only a release removes its keys
+	} {
+		requirelock.Ended(t, lock, redlock.ErrExpired)
+		q.wantFree(t, lock.Resource())
+	}
 }
 
 // If renewal is blocked at a random moment, the lock is invalid before another manager acquires it.
