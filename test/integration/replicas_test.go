@@ -135,14 +135,19 @@ func TestReplicas_Dead(t *testing.T) {
 	for _, err := range errs {
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 	}
-	repeatIfSlow(t, time.Second, func() error { // beyond that, the call may time out before WAIT does
-		if err := cycle(t.Context(), m, newResource(t)); !strings.Contains(fmt.Sprint(err), "replica") {
-			return fmt.Errorf("TryLock = %v, want an error that names the replicas", err)
-		}
-		return nil
-	})
 	require.NoError(t, retryNoQuorum(t, m.Ping)) // a backlog of one WAIT per caller would take minutes
 	require.Between(t, "WAIT commands", q.proxies[0].Count("WAIT")-waits, 1, callers/2)
+
+	// A call of m may time out before its WAIT does, and then does not learn the cause.
+	unhurried := open(t, q.nodes[0])
+	failed := async(func() error { return cycle(t.Context(), unhurried, newResource(t)) })
+	require.Eventually(t, func() error {
+		if len(failed) > 0 {
+			return nil
+		}
+		return errors.Join(errors.New("TryLock has not returned"), timeOutBlocked(t, q.servers[0]))
+	})
+	require.ErrorContains(t, <-failed, "replica")
 	require.Eventually(t, func() error {
 		n, err := q.servers[0].Client.DBSize(t.Context()).Result()
 		if n > 0 {
@@ -155,6 +160,18 @@ func TestReplicas_Dead(t *testing.T) {
 	if !strings.Contains(stats, "expired_keys:0\r") {
 		t.Error("the keys of failed acquires expired instead of being released")
 	}
+}
+
+// timeOutBlocked ends the blocking commands on s as their timeouts would.
+func timeOutBlocked(t *testing.T, s *servers.Server) error {
+	clients, err := s.Client.ClientList(t.Context()).Result()
+	for line := range strings.Lines(clients) {
+		if strings.Contains(line, " flags=b ") {
+			id := strings.TrimPrefix(strings.Fields(line)[0], "id=")
+			err = errors.Join(err, s.Client.Do(t.Context(), "CLIENT", "UNBLOCK", id, "TIMEOUT").Err())
+		}
+	}
+	return err
 }
 
 func wantNoErrors(t *testing.T, errs []error) {
