@@ -77,6 +77,23 @@ func TestUnlock_CanceledContext(t *testing.T) {
 	})
 }
 
+// Unlock succeeds if its context is canceled while the replies of prompt nodes are on their way.
+func TestUnlock_CanceledInFlight(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, redlock.Config{}, map[string]redlock.Config{
+		"default": {}, "NodeTimeout": {NodeTimeout: time.Minute},
+	}, func(t *testing.T, r *rig, cfg redlock.Config) {
+		lock := r.mustLock(r.newManager(cfg), "a")
+		r.setRoundTrip(rtt)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(rtt/4, cancel)
+		require.NoError(t, lock.Unlock(ctx))
+		require.ErrorIs(t, ctx.Err(), context.Canceled)
+		synctest.Wait()
+		r.requireKeys("a", 0)
+	})
+}
+
 // Unlock ends the lock before it sends a request. Concurrent calls wait for its result, and only one
 // succeeds.
 func TestUnlock_Concurrent(t *testing.T) {

@@ -163,7 +163,10 @@ func TestUnlock_CanceledContext(t *testing.T) {
 	require.Receive(t, "the requests", sent)
 	cancel()
 	q.restore(t)
-	require.NoError(t, require.Receive(t, "Unlock", unlocked))
+	// After the cancellation, Unlock waits only briefly for the replies. Package redlock tests that in fake time.
+	if err := require.Receive(t, "Unlock", unlocked); err != nil {
+		require.ErrorIs(t, err, redlock.ErrNoQuorum, context.Canceled)
+	}
 	require.NoError(t, before.Unlock(ctx))
 	q.wantFree(t, before.Resource())
 	q.wantFree(t, during.Resource())
