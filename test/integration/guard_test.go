@@ -79,7 +79,10 @@ func TestGuard_Raise(t *testing.T) {
 		if ttl := q.servers[0].Client.PTTL(t.Context(), "lock:a:short").Val(); ttl <= 0 || ttl > time.Minute {
 			t.Errorf("PTTL = %v, want at most the old guard", ttl)
 		}
-		admit(t, raised)
+		require.Eventually(t, func() error { // the node votes already, so Admit succeeds even if it refuses the node
+			admit(t, raised)
+			return cycle(t.Context(), raised, newResource(t))
+		})
 		require.NoError(t, lock.Extend(t.Context(), time.Hour))
 		require.Between(t, "PTTL", q.pttl(t, "lock:a:short", 0), longTTL, time.Hour)
 	})
@@ -109,15 +112,19 @@ func TestGuard_RestartDuringAdmit(t *testing.T) {
 		m := q.open(t, cfg)
 		cfg.Nodes = q.nodes[:1]
 		q.cut(2)
-		observer := q.open(t, cfg)
-		var admitted <-chan error
+		start := func() <-chan error { return async(func() error { return m.Admit(t.Context()) }) }
+		admitted := start()
 		require.Eventually(t, func() error { // until the first node has been admitted
-			if admitted == nil || len(admitted) > 0 { // as in admit, a call may refuse the node
-				admitted = async(func() error { return m.Admit(t.Context()) })
+			returned := len(admitted) > 0
+			observer := q.open(t, cfg) // an older one would report the result of its last probe
+			defer closeManager(t, observer)
+			err := observer.Ping(t.Context())
+			// As in admit, a call may refuse the node. Any further call could admit the restarted server.
+			if err != nil && returned {
+				admitted = start()
 			}
-			return observer.Ping(t.Context())
+			return err
 		})
-		closeManager(t, observer)
 		q.servers[0].Restart(t)
 		_ = require.Receive(t, "Admit", admitted) // it may report the node that is down
 		require.ErrorIs(t, tryJob(t, q.open(t, cfg)), redlock.ErrNoQuorum)
