@@ -12,9 +12,9 @@ import (
 )
 
 // ForceUnlock and ForceUnlockAll delete locks with any token, leave other keys alone, and report
-// unreachable nodes.
+// unreachable nodes. The test is not parallel, because no setting gives a node more than 2s to reply
+// before the scan.
 func TestForceUnlock_OnlyLocks(t *testing.T) {
-	t.Parallel()
 	q := shared(t, 3)
 	ctx, m, resource := t.Context(), q.manager(t, redlock.Config{}), newResource(t)
 	for i, token := range []string{"one", "another", "one"} {
