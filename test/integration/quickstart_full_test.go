@@ -9,6 +9,5 @@ import (
 // The quickstart completes where only approved cryptography is allowed. Go then refuses SHA-1,
 // by which Redis identifies scripts.
 func TestQuickstart_FIPS(t *testing.T) {
-	t.Parallel()
 	runQuickstart(t, "-exec", "env GODEBUG=fips140=only")
 }

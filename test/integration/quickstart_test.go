@@ -1,22 +1,20 @@
 package integration
 
 import (
-	"fmt"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // The quickstart completes on real servers, prints no password and leaves no key behind.
 func TestQuickstart_Nodes(t *testing.T) {
-	t.Parallel()
 	runQuickstart(t)
 }
 
+// runQuickstart is not for parallel tests, because the program has a short TTL and node timeout.
 func runQuickstart(t *testing.T, goFlags ...string) {
 	t.Helper()
 	const password = "quickstart-password"
@@ -25,24 +23,12 @@ func runQuickstart(t *testing.T, goFlags ...string) {
 	for _, s := range running {
 		uris = append(uris, s.URI())
 	}
-	quickstart := func(args ...string) ([]byte, error) {
-		args = slices.Concat([]string{"-C", "../..", "run"}, goFlags, []string{"./examples/quickstart"}, args)
-		return exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
-	}
-	out, err := quickstart("-h") // compiles it, which has no deadline
+	args := slices.Concat([]string{"-C", "../..", "run"}, goFlags,
+		[]string{"./examples/quickstart", "-nodes", strings.Join(uris, ",")})
+	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("quickstart -h: %v\n%s", err, out)
+		t.Fatalf("quickstart: %v\n%s", err, out)
 	}
-	require.Eventually(t, func() error { // a slow machine can exceed the TTL of the demonstration
-		for _, s := range running {
-			require.NoError(t, s.Client.FlushAll(t.Context()).Err())
-		}
-		out, err = quickstart("-nodes", strings.Join(uris, ","))
-		if err != nil {
-			return fmt.Errorf("%w\n%s", err, out)
-		}
-		return nil
-	})
 	for _, want := range []string{running[0].Addr, "That is all"} {
 		if !strings.Contains(string(out), want) {
 			t.Errorf("the output lacks %q:\n%s", want, out)
