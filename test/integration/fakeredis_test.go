@@ -132,7 +132,9 @@ func conformanceReplies(
 	t *testing.T, addr string, dial func(ctx context.Context, network, addr string) (net.Conn, error),
 ) []string {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: addr, Dialer: dial, Protocol: 2, ClientName: "me"})
+	client := redis.NewClient(&redis.Options{
+		Addr: addr, Dialer: dial, Protocol: 2, ClientName: "me", ReadTimeout: 2 * require.Deadline,
+	})
 	defer client.Close()
 	conn := client.Conn()
 	defer conn.Close()

@@ -73,7 +73,9 @@ func usePerRequest(t *testing.T, n int, node redlock.Node, done func(*redlock.Ma
 // Requests that contend, each with a manager of its own, need no garbage collection to close their connections.
 func TestFinalizer_Contention(t *testing.T) {
 	t.Parallel()
-	client := redis.NewClient(&redis.Options{Addr: servers.Start(t, servers.Installed, servers.Options{}).Addr})
+	client := redis.NewClient(&redis.Options{
+		Addr: servers.Start(t, servers.Installed, servers.Options{}).Addr, ReadTimeout: 2 * require.Deadline,
+	})
 	node := borrow(t, client)
 	holder := acquire(t, open(t, node), "shared")
 	var section criticalSection
@@ -126,7 +128,7 @@ func TestFinalizer_FailoverClient(t *testing.T) {
 	sentinels := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Masters: []string{sentinelMaster}})
 	var dials atomic.Int64
 	node := borrow(t, redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName: sentinelMaster, SentinelAddrs: sentinels.Addrs(),
+		MasterName: sentinelMaster, SentinelAddrs: sentinels.Addrs(), ReadTimeout: 2 * require.Deadline,
 		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 			dials.Add(1)
 			return new(net.Dialer).DialContext(ctx, network, address)

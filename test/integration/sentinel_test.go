@@ -64,7 +64,9 @@ func TestSentinel_NodeForms(t *testing.T) {
 			return mapping{"sentinels": []any{[]any{"localhost", port}, addrs[1]}, "master": master, "replicas": 1}
 		},
 		func(master string) any {
-			client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: master, SentinelAddrs: addrs})
+			client := redis.NewFailoverClient(&redis.FailoverOptions{
+				MasterName: master, SentinelAddrs: addrs, ReadTimeout: 2 * require.Deadline,
+			})
 			t.Cleanup(func() { _ = client.Close() })
 			return redlock.Client(client)
 		},
