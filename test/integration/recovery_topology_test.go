@@ -5,6 +5,7 @@ package integration
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -159,6 +160,14 @@ func (s *sentinelSet) kinds() []nodeKind {
 func (s *sentinelSet) failover(t *testing.T, _ *network) {
 	old := s.primary.Client
 	pauseWrites(t, s.primary, time.Minute)
+	// Sentinel also promotes a replica that lags.
+	written := replicationOffset(t, s.primary)
+	require.Eventually(t, func() error {
+		if applied := replicationOffset(t, s.replica); applied < written {
+			return fmt.Errorf("the replica is at offset %d, want %d", applied, written)
+		}
+		return nil
+	})
 	s.sentinels.Groups[0].Failover(t)
 	require.NoError(t, old.Do(t.Context(), "REPLICAOF", loopback.Host, s.replica.Port).Err())
 	require.NoError(t, old.Do(t.Context(), "CLIENT", "UNPAUSE").Err())
@@ -260,6 +269,16 @@ func (s *shardSet) scaleOut(t *testing.T, check func()) {
 func (s *shardSet) scaleIn(t *testing.T) {
 	s.cluster.MigrateTo(t, recoveryTag, s.master()).Finish(t)
 	s.cluster.RemoveShard(t, s.added)
+}
+
+// replicationOffset returns how much of the replication stream s has written or applied.
+func replicationOffset(t *testing.T, s *servers.Server) int {
+	t.Helper()
+	info := s.Client.InfoMap(t.Context(), "replication")
+	require.NoError(t, info.Err())
+	offset, err := strconv.Atoi(info.Item("Replication", "master_repl_offset"))
+	require.NoError(t, err)
+	return offset
 }
 
 func pauseWrites(t *testing.T, s *servers.Server, d time.Duration) {
