@@ -1,8 +1,10 @@
 package servers_test
 
 import (
-	"context"
 	"fmt"
+	"io"
+	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -19,11 +21,15 @@ func TestServer_PauseAndRestart(t *testing.T) {
 			t.Parallel()
 			s := servers.Start(t, kind, servers.Options{})
 			s.Pause(t)
-			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
-			defer cancel()
-			if s.Client.Set(ctx, "late", "1", 0).Err() == nil {
-				t.Fatal("SET on a paused server succeeded")
-			}
+			// Only the read has a deadline. That of a client could pass before the request is sent.
+			conn, err := net.Dial("tcp", s.Addr)
+			require.NoError(t, err)
+			defer conn.Close()
+			_, err = io.WriteString(conn, "SET late 1\r\n")
+			require.NoError(t, err)
+			require.NoError(t, conn.SetReadDeadline(time.Now().Add(500*time.Millisecond)))
+			_, err = conn.Read(make([]byte, 1))
+			require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 			s.Continue(t)
 			require.Eventually(t, func() error {
 				if n, err := s.Client.Exists(t.Context(), "late").Result(); n != 1 {
