@@ -45,19 +45,3 @@ func retryNoQuorum(t testing.TB, call func(context.Context) error) (err error) {
 	})
 	return err
 }
-
-// repeatIfSlow requires that trial succeeds. It is for a guarantee that only holds while the
-// machine keeps up: a failure that took longer than limit proves nothing, and is repeated a few times.
-func repeatIfSlow(t testing.TB, limit time.Duration, trial func() error) {
-	t.Helper()
-	const maxTrials = 4
-	var err error
-	for range maxTrials {
-		start := time.Now()
-		err = trial()
-		if err == nil || time.Since(start) < limit {
-			break
-		}
-	}
-	require.NoError(t, err)
-}
