@@ -74,6 +74,12 @@ type bed struct {
 // newBed makes the test parallel, and starts n servers that require a password.
 func newBed(t *testing.T, n int) *bed {
 	t.Parallel()
+	return newSerialBed(t, n)
+}
+
+// newSerialBed is like newBed for a test that fails if a process stalls for a second or less, as it can
+// while the other tests start theirs. The test runs alone, so it must be short.
+func newSerialBed(t *testing.T, n int) *bed {
 	b := &bed{T: t, dir: t.TempDir()}
 	for range n {
 		b.add(servers.Options{Password: password})

@@ -73,6 +73,9 @@ func allBut(worker string) func(int) []int {
 
 // However a job is stopped, its workers get the signal, and finish under the lock. They get it once,
 // unless the sender repeats it or redlock cannot tell who has it.
+//
+// Redlock takes the signals to several of its processes for one only if they arrive close together: within
+// 150 ms for a unit, and otherwise within a second. The cases that depend on this run alone.
 func TestStop_Ways(t *testing.T) {
 	// One worker is in the command's process group, and one has its own session. The command dies from the stop signal.
 	const script = `trap '' HUP; env --default-signal sh worker attached &
@@ -101,16 +104,17 @@ func TestStop_Ways(t *testing.T) {
 		hangUp    bool // SIGHUP follows, as with SendSIGHUP=yes
 		status    int
 		repeats   bool
+		alone     bool
 	}{
 		"process ID":         {targets: itself, sig: syscall.SIGTERM, status: 143},
 		"process ID, nested": {prefix: nested, targets: itself, sig: syscall.SIGTERM, status: 143},
 		"group":              {targets: group, sig: syscall.SIGTERM, status: 143},
 		"children":           {targets: children, sig: syscall.SIGTERM, status: 143},
-		"children, itself":   {targets: childrenFirst, sig: syscall.SIGTERM, status: 143},
-		"pidof":              {targets: pidof, sig: syscall.SIGTERM, hangUp: true, status: 143},
+		"children, itself":   {targets: childrenFirst, sig: syscall.SIGTERM, status: 143, alone: true},
+		"pidof":              {targets: pidof, sig: syscall.SIGTERM, hangUp: true, status: 143, alone: true},
 		"session":            {targets: session, sig: syscall.SIGTERM, status: 143, repeats: true},
-		"unit":               {targets: family, sig: syscall.SIGTERM, hangUp: true, status: 143},
-		"unit, nested":       {prefix: nested, targets: family, sig: syscall.SIGTERM, hangUp: true, status: 143},
+		"unit":               {targets: family, sig: syscall.SIGTERM, hangUp: true, status: 143, alone: true},
+		"unit, nested":       {prefix: nested, targets: family, sig: syscall.SIGTERM, hangUp: true, status: 143, alone: true},
 		"unit, attached worker moved": {
 			prefix: "env MOVED=attached ", container: true,
 			targets: allBut("attached"), sig: syscall.SIGTERM, status: 143, repeats: true,
@@ -125,7 +129,10 @@ func TestStop_Ways(t *testing.T) {
 		"timeout":           {prefix: "timeout 1h ", targets: itself, sig: syscall.SIGALRM, status: 124, repeats: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBed(t, 1)
+			if !c.alone {
+				t.Parallel()
+			}
+			b := newSerialBed(t, 1)
 			b.write("script", script)
 			b.write("worker", worker)
 			line := c.prefix + "redlock run --grace 1h job sh script"
@@ -185,7 +192,7 @@ func TestStop_Ways(t *testing.T) {
 
 // A sender that kills each parent before it lists the children misses the orphans. They get SIGTERM before SIGKILL.
 func TestStop_MissedWorker(t *testing.T) {
-	b := newBed(t, 1)
+	b := newSerialBed(t, 1) // the worker has only the grace period to report SIGTERM
 	b.write("worker", `trap "echo got TERM; exit" TERM; echo ready; while :; do sleep 0.05; done 2>/dev/null`)
 	p := b.start("redlock run --grace 1s job sh -c 'sh worker missed; :'")
 	p.expect("ready")
