@@ -10,9 +10,11 @@ import (
 // startKept starts a job with an escaped process, and returns the ID of the command's parent.
 func startKept(b *bed) (p *process, keeper int) {
 	b.write("script", `trap 'echo "$PPID forwarded"' USR1; trap 'exit 3' TERM
-		setsid --fork sh -c 'trap "" USR1; echo ready; exec sleep 60'; while :; do sleep 0.1; done 2>/dev/null`)
+		setsid --fork sh -c 'trap "" USR1; echo ready; exec sleep 60'
+		echo ready; while :; do sleep 0.1; done 2>/dev/null`)
 	p = b.start("redlock run job sh script")
 	p.expect("ready\n")
+	p.expect("ready\n") // setsid has exited too, so the shell cannot report its death from the signal
 	start := p.seen
 	p.signal(syscall.SIGUSR1)
 	p.expect(" forwarded")

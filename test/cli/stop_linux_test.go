@@ -78,8 +78,9 @@ func allBut(worker string) func(int) []int {
 // 150 ms for a unit, and otherwise within a second. The cases that depend on this run alone.
 func TestStop_Ways(t *testing.T) {
 	// One worker is in the command's process group, and one has its own session. The command dies from the stop signal.
+	// It is ready when setsid has exited. Until then, a walk of the tree can miss the worker that changes its parent.
 	const script = `trap '' HUP; env --default-signal sh worker attached &
-		setsid --fork env --default-signal sh worker detached; exec sleep 60`
+		setsid --fork env --default-signal sh worker detached; echo ready; exec sleep 60`
 	// Only a privileged process can leave its cgroup, so a mount makes /proc say that it has.
 	const worker = `for sig in TERM INT HUP; do trap "echo $1 got $sig" $sig; done; trap ': >drained' USR1
 		[ "$MOVED" != $1 ] || mount --bind worker /proc/$$/cgroup || exit
@@ -144,8 +145,9 @@ func TestStop_Ways(t *testing.T) {
 				start = b.startOnTerminal
 			}
 			p := start(line)
-			p.expect("ready")
-			p.expect("ready")
+			for range 3 { // the command and its workers
+				p.expect("ready")
+			}
 			pid := p.cmd.Process.Pid
 			if c.container {
 				pid = children(pid)[0]
