@@ -96,6 +96,9 @@ func (b *bed) add(options servers.Options) *servers.Server {
 
 func (b *bed) write(name, text string) {
 	b.Helper()
+	// A child that another test forks meanwhile would have the file open, so executing it could fail with ETXTBSY.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	require.NoError(b, os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o700))
 }
 
