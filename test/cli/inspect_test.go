@@ -30,25 +30,28 @@ func TestInspect_Holder(t *testing.T) {
 	b.run("redlock inspect job", 69, "unknown", "no quorum")
 }
 
-// awaitWaiters waits until the queue for "job" has n waiters.
-func (b *bed) awaitWaiters(n int) {
+// awaitOnAll waits until each server by itself shows text for the lock name. A process goes on when a
+// majority has replied, and the next one may hear from another majority.
+func (b *bed) awaitOnAll(name, text string) {
 	b.Helper()
-	require.Eventually(b, func() error {
-		if out := b.run("redlock inspect job", 0); !strings.Contains(out, fmt.Sprint(n, " waiting")) {
-			return fmt.Errorf("redlock inspect = %q, want %d waiting", out, n)
-		}
-		return nil
-	})
+	for _, s := range b.servers {
+		require.Eventually(b, func() error {
+			if out := b.run("redlock inspect --nodes "+s.URI()+" "+name, 0); !strings.Contains(out, text) {
+				return fmt.Errorf("redlock inspect = %q, want %q", out, text)
+			}
+			return nil
+		})
+	}
 }
 
 // Inspect lists the waiting processes in order.
 func TestInspect_Waiters(t *testing.T) {
-	b := newBed(t, 3)
+	b := newSerialBed(t, 3) // a waiter that renews its place 200 ms late drops out of the queue for a moment
 	b.hold()
 	var owners []string
 	for i := range 2 {
 		owners = append(owners, fmt.Sprintf(":%d", b.start("redlock run job -- true").cmd.Process.Pid))
-		b.awaitWaiters(i + 1)
+		b.awaitOnAll("job", fmt.Sprint(i+1, " waiting"))
 	}
 	b.run("redlock inspect job", 0, "2 waiting", "1. ", owners[0], "2. ", owners[1])
 	b.run("redlock inspect --json job", 0, `"waiting": 2`, owners[0], owners[1])

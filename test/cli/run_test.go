@@ -126,7 +126,7 @@ func TestRun_ConfigAttempts(t *testing.T) {
 func standby(b *bed) *process {
 	b.Helper()
 	p := b.start("redlock run job -- echo ran")
-	b.awaitWaiters(1)
+	b.awaitOnAll("job", "1 waiting")
 	return p
 }
 

@@ -157,7 +157,10 @@ func TestSchedule_Verbose(t *testing.T) {
 // A finished run whose mark is left on a minority is not reported as one to repeat.
 func TestSchedule_MinorityMark(t *testing.T) {
 	b := newBed(t, 3)
-	b.run("redlock run --id 1 job -- true", 0)
+	first := b.start("redlock run --id 1 job -- sh -c 'read line'")
+	b.awaitOnAll("job:run:1", "is held") // a run that has ended waits only briefly for the last node
+	first.send("\n")
+	first.wait(0)
 	b.servers[0].Kill(t)
 	require.NoError(t, b.servers[1].Client.FlushAll(t.Context()).Err())
 	text := b.run("redlock run -n --id 1 job -- echo again", 69, "probably started elsewhere")

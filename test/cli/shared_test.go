@@ -2,7 +2,10 @@
 
 package cli_test
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 // Runs with -s hold a lock together and exclude the others. inspect, list and unlock show them.
 func TestRun_Shared(t *testing.T) {
@@ -13,6 +16,7 @@ func TestRun_Shared(t *testing.T) {
 		p.expect("ready")
 		readers = append(readers, p)
 	}
+	b.awaitOnAll("job", "2 readers")
 	b.run("redlock run -n job true", 1)
 	b.run("redlock run -xsn job true", 0)
 	b.run("redlock inspect job", 0, `"job" is held by 2 readers`, "2 reading:", "1. ", "2. ")
@@ -20,7 +24,9 @@ func TestRun_Shared(t *testing.T) {
 	b.run("redlock list", 0, "job", "held", "2 readers")
 	readers[0].send("\n")
 	readers[0].wait(0)
-	b.run("redlock unlock -y job", 0, "held by 1 reader")
+	// By default, unlock leaves the key on a node that is 250 ms slower than the majority.
+	b.write("patient.json", fmt.Sprintf(`{"nodes": %q, "node_timeout": "1m"}`, b.nodes))
+	b.run("redlock unlock --config patient.json -y job", 0, "held by 1 reader")
 	b.requireKeys(0)
 	readers[1].send("\n")
 	readers[1].wait(0, "lost")
