@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/versions"
@@ -24,13 +25,14 @@ type process struct {
 	t    *testing.T
 	in   io.Writer
 	out  *bufio.Scanner
-	kill func()
+	stop func() // sends SIGKILL
+	kill func() // also waits for the exit
 }
 
-// start starts a program that is killed when the test ends, or when it hangs.
+// start starts a program that is killed when the test ends.
 func start(t *testing.T, program string, args ...string) *process {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*require.Deadline)
+	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stderr = t.Output()
@@ -44,13 +46,15 @@ func start(t *testing.T, program string, args ...string) *process {
 		_ = cmd.Wait()
 	}
 	t.Cleanup(kill)
-	return &process{t: t, in: in, out: bufio.NewScanner(out), kill: kill}
+	return &process{t: t, in: in, out: bufio.NewScanner(out), stop: cancel, kill: kill}
 }
 
 func (p *process) send(command string) { fmt.Fprintln(p.in, command) }
 
-// reply returns the next line of output, or "" if the process has ended.
+// reply returns the next line of output, or "" if the process has ended. It kills a process that hangs.
+// Only this wait is limited, because a test may spend any time on compiling another version.
 func (p *process) reply() string {
+	defer time.AfterFunc(4*require.Deadline, p.stop).Stop()
 	p.out.Scan()
 	return p.out.Text()
 }

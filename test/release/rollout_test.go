@@ -161,9 +161,8 @@ func TestRollout_PrefixHook(t *testing.T) {
 func TestRollout_UnknownFence(t *testing.T) {
 	t.Parallel()
 	_, nodes := startNodes(t)
-	oldProgram := program(t, versions.BeforeFences) // first, because its build can outlast the holder's timeout
 	holder := start(t, program(t, versions.Current), "-fenced", "a", nodes)
-	old := start(t, oldProgram, "a", nodes)
+	old := start(t, program(t, versions.BeforeFences), "a", nodes)
 	token := holder.acquire()
 	old.expect("try", "taken by "+token)
 	if reply := old.call("resume " + token); !strings.Contains(reply, "not held") {
