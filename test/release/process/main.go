@@ -52,7 +52,7 @@ func main() {
 }
 
 func open(uris string, defaults bool, guard time.Duration, prefix string) (*redlock.Manager, error) {
-	cfg := redlock.Config{TTL: long, NodeTimeout: 10 * time.Second, RetryDelayMin: long, RetryDelayMax: long}
+	cfg := redlock.Config{TTL: long, NodeTimeout: time.Minute, RetryDelayMin: long, RetryDelayMax: long}
 	if defaults {
 		cfg = redlock.Config{}
 	}

@@ -20,7 +20,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: nodes, TTL: time.Hour, NodeTimeout: 10 * time.Second})
+	m, err := redlock.New(redlock.Config{Nodes: nodes, TTL: time.Hour, NodeTimeout: time.Minute})
 	if err != nil {
 		log.Fatal(err)
 	}
