@@ -71,8 +71,9 @@ func TestBlocks_RedisCommands(t *testing.T) {
 }
 
 // Every shell command in an indented block works, and so does every go or make command in the text.
+//
+// The demo runs alone, because it checks its steps in real time, with timeouts from 250 ms.
 func TestBlocks_Shell(t *testing.T) {
-	t.Parallel()
 	places := make(map[string]string) // by command line
 	for _, page := range pages.Read(t, root) {
 		for _, span := range pages.Spans(page.Prose()) {
@@ -90,7 +91,9 @@ func TestBlocks_Shell(t *testing.T) {
 	}
 	for line, place := range places {
 		t.Run(fmt.Sprintf("%.30s", line), func(t *testing.T) {
-			t.Parallel()
+			if !strings.HasPrefix(line, "go run ") {
+				t.Parallel()
+			}
 			if err := runShell(t, line); err != nil {
 				t.Errorf("%s: %s: %v", place, line, err)
 			}
