@@ -82,11 +82,13 @@ func TestPay_Concurrent(t *testing.T) {
 
 // An invoice that does not exist is not paid.
 func TestPay_NoInvoice(t *testing.T) {
-	ledger := newMemoryLedger()
-	s := newInstance(t, redlocktest.New(t, 3), ledger)
-	if got := request(t.Context(), s, "POST", "/invoices/0/pay").Code; got != 404 || len(ledger.payments) != 0 {
-		t.Errorf("status %d and payments %v, want 404 and none", got, ledger.payments)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ledger := newMemoryLedger()
+		s := newInstance(t, redlocktest.New(t, 3), ledger)
+		if got := request(t.Context(), s, "POST", "/invoices/0/pay").Code; got != 404 || len(ledger.payments) != 0 {
+			t.Errorf("status %d and payments %v, want 404 and none", got, ledger.payments)
+		}
+	})
 }
 
 // The status says whether the payment was attempted, and whether it has succeeded under the lock.
