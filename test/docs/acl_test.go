@@ -111,6 +111,7 @@ func (u *user) try(use func(ctx context.Context, m *redlock.Manager, resource st
 	u.t.Helper()
 	nodes, err := redlock.ParseNodes("redis://locker:secret@" + u.server.Addr)
 	require.NoError(u.t, err)
+	nodes[0].ConnectTimeout = nodeTimeout
 	m, err := redlock.New(redlock.Config{Nodes: nodes, KeyPrefix: "lock:", TTL: time.Minute, NodeTimeout: nodeTimeout})
 	require.NoError(u.t, err)
 	canceled, cancel := context.WithCancel(u.t.Context())

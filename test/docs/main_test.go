@@ -41,6 +41,9 @@ func newManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
 	t.Helper()
 	cfg.TTL = time.Minute
 	cfg.NodeTimeout = nodeTimeout
+	for i := range cfg.Nodes {
+		cfg.Nodes[i].ConnectTimeout = nodeTimeout
+	}
 	m, err := redlock.New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { m.Close(context.Background()) })

@@ -61,12 +61,16 @@ func open(uris string, defaults bool, guard time.Duration, prefix string) (*redl
 		cfg.TTL = min(long, guard)
 	}
 	for uri := range strings.FieldsSeq(uris) {
+		if !defaults {
+			uri += "?timeout=60" // for connecting; the oldest version has no such field
+		}
 		node, err := redlock.ParseNode(uri)
 		if err != nil {
 			return nil, err
 		}
 		if prefix != "" {
-			client := redis.NewClient(&redis.Options{Addr: net.JoinHostPort(node.Host, strconv.Itoa(node.Port))})
+			addr := net.JoinHostPort(node.Host, strconv.Itoa(node.Port))
+			client := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: cfg.NodeTimeout})
 			client.AddHook(prefixHook(prefix))
 			node = redlock.Client(client)
 		}

@@ -20,6 +20,9 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	for i := range nodes {
+		nodes[i].ConnectTimeout = time.Minute
+	}
 	m, err := redlock.New(redlock.Config{Nodes: nodes, TTL: time.Hour, NodeTimeout: time.Minute})
 	if err != nil {
 		log.Fatal(err)
