@@ -78,14 +78,14 @@ suite-race: counts
 suite-full: counts servers
 	@cd test && $(COUNTS) run test/integration $(GO_TEST) -race -tags full $(ON_SERVERS) ./integration
 
-# The tests of the command and of the releases also run alone. The former crowd out the servers of others, and
-# the latter compile old versions.
+# These three packages also run alone. The command's tests crowd out the servers of others, the manual's demo has
+# short timeouts, and the tests of the releases compile old versions.
 suite-rest: counts servers
-	@cd test && status=0 && for package in cli release; do \
+	@cd test && status=0 && for package in cli docs release; do \
 		$(COUNTS) run test/$$package $(GO_TEST) -race -tags full $(ON_SERVERS) ./$$package || status=1; \
 	done; \
 	$(COUNTS) run "rest of test" $(GO_TEST) -race -tags full $(ON_SERVERS) \
-		$$($(GO) list -tags full ./... | grep -Ev '/(integration|cli|release)$$') && exit $$status
+		$$($(GO) list -tags full ./... | grep -Ev '/(integration|cli|docs|release)$$') && exit $$status
 
 # The S3 server is compiled first, so that this does not count against the timeout of the tests.
 suite-fencing: counts redis postgresql
