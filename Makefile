@@ -78,8 +78,8 @@ suite-race: counts
 suite-full: counts servers
 	@cd test && $(COUNTS) run test/integration $(GO_TEST) -race -tags full $(ON_SERVERS) ./integration
 
-# These three packages also run alone. The command's tests crowd out the servers of others, the manual's demo has
-# short timeouts, and the tests of the releases compile old versions.
+# cli, docs and release also run alone. The first crowds out the servers of others, the second has a demo with
+# short timeouts, and the third compiles old versions.
 suite-rest: counts servers
 	@cd test && status=0 && for package in cli docs release; do \
 		$(COUNTS) run test/$$package $(GO_TEST) -race -tags full $(ON_SERVERS) ./$$package || status=1; \

@@ -131,7 +131,7 @@ func TestLockAll_LostWhileWaiting(t *testing.T) {
 	})
 }
 
-// So does the loss of a lock that the call had to wait for.
+// The loss of a lock that the call had to wait for also ends the wait for the others.
 func TestLockAll_AwaitedLockLost(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		b := n.hold("b")

@@ -127,7 +127,7 @@ func TestBalancer_SlowDialer(t *testing.T) {
 func TestBalancer_DistantMaster(t *testing.T) {
 	t.Parallel()
 	bubble(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
-		const roundTrip = 45 * time.Millisecond // a new connection waits 100ms for a witness, which needs two
+		const roundTrip = 45 * time.Millisecond // a witness needs two round trips, and gets at least 100ms
 		r.nodes[1].SetDelay(roundTrip/2, roundTrip/2)
 		var leads atomic.Pointer[func() int]
 		leadInTurn(&leads, 1, 0) // the first dial reaches node 0

@@ -3,7 +3,7 @@
 #
 #   scripts/modules.sh pin COMMIT DIR...   require the root module at COMMIT, then tidy
 #   scripts/modules.sh tidy DIR...         go mod tidy
-#   scripts/modules.sh check DIR...        compare with the tags and the library, then go mod tidy -diff
+#   scripts/modules.sh check DIR...        check the pins against the tags, report old ones, then go mod tidy -diff
 #
 # The root module is read from this repository, so its commits and tags need not be pushed.
 # Works with bash 3.2.

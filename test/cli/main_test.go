@@ -77,8 +77,7 @@ func newBed(t *testing.T, n int) *bed {
 	return newSerialBed(t, n)
 }
 
-// newSerialBed is like newBed for a test that fails if a process stalls for a second or less, as it can
-// while the other tests start theirs. The test runs alone, so it must be short.
+// newSerialBed is newBed without t.Parallel. It is for a short test that a pause of a second would fail.
 func newSerialBed(t *testing.T, n int) *bed {
 	b := &bed{T: t, dir: t.TempDir()}
 	for range n {

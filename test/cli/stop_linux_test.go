@@ -74,8 +74,8 @@ func allBut(worker string) func(int) []int {
 // However a job is stopped, its workers get the signal, and finish under the lock. They get it once,
 // unless the sender repeats it or redlock cannot tell who has it.
 //
-// Redlock takes the signals to several of its processes for one only if they arrive close together: within
-// 150 ms for a unit, and otherwise within a second. The cases that depend on this run alone.
+// Redlock treats signals to several of its processes as a single stop only if they arrive within 150 ms for a
+// systemd unit, and otherwise within a second. The cases that depend on this run alone.
 func TestStop_Ways(t *testing.T) {
 	// One worker is in the command's process group, and one has its own session. The command dies from the stop signal.
 	// It is ready when setsid has exited. Until then, a walk of the tree can miss the worker that changes its parent.
@@ -130,10 +130,11 @@ func TestStop_Ways(t *testing.T) {
 		"timeout":           {prefix: "timeout 1h ", targets: itself, sig: syscall.SIGALRM, status: 124, repeats: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if !c.alone {
-				t.Parallel()
+			setUp := newBed
+			if c.alone {
+				setUp = newSerialBed
 			}
-			b := newSerialBed(t, 1)
+			b := setUp(t, 1)
 			b.write("script", script)
 			b.write("worker", worker)
 			line := c.prefix + "redlock run --grace 1h job sh script"

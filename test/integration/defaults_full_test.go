@@ -13,7 +13,7 @@ import (
 
 // A call succeeds if its replies arrive while the process is stopped and the lock is still valid.
 //
-// The test runs alone, because a further delay can outlast the validity or a default timeout.
+// No other test runs beside this one, because a further delay can outlast the validity or a default timeout.
 func TestDefaults_ProcessPaused(t *testing.T) {
 	for _, tt := range []struct{ pause, ttl time.Duration }{
 		{pause: 300 * time.Millisecond, ttl: 10 * time.Second},
@@ -25,7 +25,7 @@ func TestDefaults_ProcessPaused(t *testing.T) {
 			t.Run(fmt.Sprintf("%s,pause=%v,ttl=%v", call, tt.pause, tt.ttl), func(t *testing.T) {
 				q := shared(t, 1)
 				p := q.startProcess(t, processSpec{Resource: newResource(t), TTL: tt.ttl})
-				t.Parallel() // only now, so that no case runs while the process of another starts
+				t.Parallel() // after startProcess, so that all processes have started before any case goes on
 				if call != "trylock" {
 					require.Eventually(t, func() error { return p.do(t, "trylock").err() })
 				}
@@ -44,7 +44,7 @@ func TestDefaults_ProcessPaused(t *testing.T) {
 
 // The first call of a resumed process succeeds although a NAT has dropped its connections.
 //
-// The test runs alone, because the default timeouts must suffice.
+// No other test runs beside this one, because the default timeouts must suffice.
 func TestDefaults_ConnectionsDropped(t *testing.T) {
 	const pause = 3 * time.Second
 	for name, drop := range map[string]func(*proxy.Proxy){
@@ -56,7 +56,7 @@ func TestDefaults_ConnectionsDropped(t *testing.T) {
 			t.Run(name+","+call, func(t *testing.T) {
 				q := shared(t, 3)
 				p := q.startProcess(t, processSpec{Resource: newResource(t)})
-				t.Parallel() // only now, so that no case runs while the process of another starts
+				t.Parallel() // after startProcess, so that all processes have started before any case goes on
 				p.pause(t)
 				time.Sleep(pause)
 				for _, node := range q.proxies {

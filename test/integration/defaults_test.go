@@ -18,7 +18,7 @@ import (
 // The first call to a distant TLS server succeeds, with at most two round trips between
 // the TLS handshake and the acquire.
 //
-// The test runs alone, because the default timeouts must suffice.
+// No other test runs beside this one, because the default timeouts must suffice.
 func TestDefaults_ColdTLS(t *testing.T) {
 	ca := servers.NewCA(t)
 	server := servers.Start(t, servers.Default, servers.Options{

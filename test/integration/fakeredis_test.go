@@ -133,7 +133,7 @@ func conformanceReplies(
 ) []string {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{
-		Addr: addr, Dialer: dial, Protocol: 2, ClientName: "me", ReadTimeout: 2 * require.Deadline,
+		Addr: addr, Dialer: dial, Protocol: 2, ClientName: "me", ReadTimeout: longTimeout,
 	})
 	defer client.Close()
 	conn := client.Conn()

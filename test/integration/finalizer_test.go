@@ -74,7 +74,7 @@ func usePerRequest(t *testing.T, n int, node redlock.Node, done func(*redlock.Ma
 func TestFinalizer_Contention(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{
-		Addr: servers.Start(t, servers.Installed, servers.Options{}).Addr, ReadTimeout: 2 * require.Deadline,
+		Addr: servers.Start(t, servers.Installed, servers.Options{}).Addr, ReadTimeout: longTimeout,
 	})
 	node := borrow(t, client)
 	holder := acquire(t, open(t, node), "shared")
@@ -128,7 +128,7 @@ func TestFinalizer_FailoverClient(t *testing.T) {
 	sentinels := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Masters: []string{sentinelMaster}})
 	var dials atomic.Int64
 	node := borrow(t, redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName: sentinelMaster, SentinelAddrs: sentinels.Addrs(), ReadTimeout: 2 * require.Deadline,
+		MasterName: sentinelMaster, SentinelAddrs: sentinels.Addrs(), ReadTimeout: longTimeout,
 		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 			dials.Add(1)
 			return new(net.Dialer).DialContext(ctx, network, address)

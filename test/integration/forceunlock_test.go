@@ -12,8 +12,7 @@ import (
 )
 
 // ForceUnlock and ForceUnlockAll delete locks with any token, leave other keys alone, and report
-// unreachable nodes. The test is not parallel, because no setting gives a node more than 2s to reply
-// before the scan.
+// unreachable nodes. The test runs alone, because each node must reply within a fixed 2s before the scan.
 func TestForceUnlock_OnlyLocks(t *testing.T) {
 	q := shared(t, 3)
 	ctx, m, resource := t.Context(), q.manager(t, redlock.Config{}), newResource(t)

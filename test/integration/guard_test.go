@@ -79,7 +79,7 @@ func TestGuard_Raise(t *testing.T) {
 		if ttl := q.servers[0].Client.PTTL(t.Context(), "lock:a:short").Val(); ttl <= 0 || ttl > time.Minute {
 			t.Errorf("PTTL = %v, want at most the old guard", ttl)
 		}
-		require.Eventually(t, func() error { // the node votes already, so Admit succeeds even if it refuses the node
+		require.Eventually(t, func() error { // Admit returns nil for a node that votes, even if it cannot admit it
 			admit(t, raised)
 			return cycle(t.Context(), raised, newResource(t))
 		})

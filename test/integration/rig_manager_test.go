@@ -96,7 +96,7 @@ func patient(cfg redlock.Config) redlock.Config {
 	if cfg.NodeTimeout != 0 {
 		return cfg
 	}
-	cfg.NodeTimeout = 2 * require.Deadline
+	cfg.NodeTimeout = longTimeout
 	cfg.Nodes = slices.Clone(cfg.Nodes)
 	for i, node := range cfg.Nodes {
 		cfg.Nodes[i].ConnectTimeout = cmp.Or(node.ConnectTimeout, cfg.NodeTimeout)

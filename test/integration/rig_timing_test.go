@@ -14,6 +14,9 @@ const (
 	// longTTL outlasts every wait of a test, so a key that disappears has been released.
 	longTTL = 10 * require.Deadline
 
+	// longTimeout outlasts every wait too, so a slow machine does not make a request fail.
+	longTimeout = 2 * require.Deadline
+
 	// shortTTL is a TTL that a test lets expire.
 	shortTTL = 500 * time.Millisecond
 )

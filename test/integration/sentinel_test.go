@@ -65,7 +65,7 @@ func TestSentinel_NodeForms(t *testing.T) {
 		},
 		func(master string) any {
 			client := redis.NewFailoverClient(&redis.FailoverOptions{
-				MasterName: master, SentinelAddrs: addrs, ReadTimeout: 2 * require.Deadline,
+				MasterName: master, SentinelAddrs: addrs, ReadTimeout: longTimeout,
 			})
 			t.Cleanup(func() { _ = client.Close() })
 			return redlock.Client(client)

@@ -20,7 +20,7 @@ func onBothTransports(t *testing.T, uri string, test func(*testing.T, redlock.No
 	t.Run("client", func(t *testing.T) {
 		options, err := redis.ParseURL(uri)
 		require.NoError(t, err)
-		options.ReadTimeout = 2 * require.Deadline
+		options.ReadTimeout = longTimeout
 		test(t, borrow(t, redis.NewClient(options)))
 	})
 }

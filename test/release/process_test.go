@@ -22,11 +22,11 @@ func program(t *testing.T, version string) string {
 
 // A process is a running program. It replies to each command with one line.
 type process struct {
-	t    *testing.T
-	in   io.Writer
-	out  *bufio.Scanner
-	stop func() // sends SIGKILL
-	kill func() // also waits for the exit
+	t      *testing.T
+	in     io.Writer
+	out    *bufio.Scanner
+	cancel func() // sends SIGKILL
+	kill   func() // also waits for the exit
 }
 
 // start starts a program that is killed when the test ends.
@@ -46,7 +46,7 @@ func start(t *testing.T, program string, args ...string) *process {
 		_ = cmd.Wait()
 	}
 	t.Cleanup(kill)
-	return &process{t: t, in: in, out: bufio.NewScanner(out), stop: cancel, kill: kill}
+	return &process{t: t, in: in, out: bufio.NewScanner(out), cancel: cancel, kill: kill}
 }
 
 func (p *process) send(command string) { fmt.Fprintln(p.in, command) }
@@ -54,7 +54,7 @@ func (p *process) send(command string) { fmt.Fprintln(p.in, command) }
 // reply returns the next line of output, or "" if the process has ended. It kills a process that hangs.
 // Only this wait is limited, because a test may spend any time on compiling another version.
 func (p *process) reply() string {
-	defer time.AfterFunc(4*require.Deadline, p.stop).Stop()
+	defer time.AfterFunc(4*require.Deadline, p.cancel).Stop()
 	p.out.Scan()
 	return p.out.Text()
 }

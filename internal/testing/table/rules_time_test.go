@@ -47,7 +47,7 @@ func checkHandoffs(r *run) (found []violation) {
 					if idle := v.within(healthy); idle.length() > r.handoffTime() {
 						late := violated(nil, "%q was free for %v %v, while callers waited", resource, idle.length(), idle)
 						late.delay = idle.length() - r.handoffTime()
-						late.after = r.holdUntil(resource, v.from)
+						late.after = r.holdEndingAt(resource, v.from)
 						found = append(found, late)
 					}
 				}
@@ -57,8 +57,8 @@ func checkHandoffs(r *run) (found []violation) {
 	return found
 }
 
-// holdUntil returns the hold of a resource that has ended at the given time, or nil.
-func (r *run) holdUntil(resource string, end time.Duration) *hold {
+// holdEndingAt returns the hold of a resource that has ended at the given time, or nil.
+func (r *run) holdEndingAt(resource string, end time.Duration) *hold {
 	for _, h := range r.allHolds() {
 		if h.caller.resource == resource && h.to == end {
 			return h
