@@ -101,6 +101,8 @@ func TestLease_MaxHold(t *testing.T) {
 		require.Receive(t, "the end of the lock", lock.Done())
 		require.Equal(t, "time held", time.Since(start), 15*time.Second)
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
+		faketime.Advance(rtt)
+		r.requireKeys("a", 0) // the last extension has made them outlast the limit
 	})
 }
 
