@@ -48,6 +48,7 @@ func (b *bed) awaitOnAll(name, text string) {
 func TestInspect_Waiters(t *testing.T) {
 	b := newSerialBed(t, 3) // a waiter that renews its place 200 ms late drops out of the queue for a moment
 	b.hold()
+	b.awaitOnAll("job", "is held")
 	var owners []string
 	for i := range 2 {
 		owners = append(owners, fmt.Sprintf(":%d", b.start("redlock run job -- true").cmd.Process.Pid))

@@ -140,6 +140,9 @@ func (b *bed) admit() {
 	b.Helper()
 	nodes, err := redlock.ParseNodes(b.nodes)
 	require.NoError(b, err)
+	for i := range nodes {
+		nodes[i].ConnectTimeout = require.Deadline
+	}
 	m, err := redlock.New(redlock.Config{Nodes: nodes, RestartGuard: restartGuard, NodeTimeout: require.Deadline})
 	require.NoError(b, err)
 	defer m.Close(b.Context())

@@ -82,6 +82,9 @@ func TestRollout_Readers(t *testing.T) {
 	three, nodes := startNodes(t)
 	parsed, err := redlock.ParseNodes(nodes)
 	require.NoError(t, err)
+	for i := range parsed {
+		parsed[i].ConnectTimeout = require.Deadline
+	}
 	for _, version := range versions.Since(versions.BeforeFences) {
 		t.Run(version[:7], func(t *testing.T) {
 			m, err := redlock.New(redlock.Config{Nodes: parsed, TTL: time.Hour, NodeTimeout: require.Deadline})
