@@ -102,7 +102,7 @@ report_lag() {
 	for file in $(git ls-files '*/go.mod'); do
 		library+=(":!${file%go.mod}")
 	done
-	count=$(git rev-list --count --no-merges "$(commit_of "$version")..HEAD" -- "${library[@]}")
+	count=$(git rev-list --count --no-merges "$(commit_of "$version")..HEAD" -- "${library[@]}") || return 0
 	[ "$count" = 0 ] || echo "$dir: the pin lacks $count of the library's commits; run make pin once they are on main"
 }
 
