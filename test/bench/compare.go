@@ -28,25 +28,35 @@ func (ts Turns) Failed() (n int) {
 	return n
 }
 
+// Alternate measures each contestant once in each round, and starts each round with another one, so that
+// a disturbance affects all alike. It returns the results by contestant, and then by round.
+func Alternate[C, Result any](rounds int, all []C, measure func(c C, round int) Result) [][]Result {
+	results := make([][]Result, len(all))
+	for round := range rounds {
+		for i := range all {
+			next := (round + i) % len(all)
+			results[next] = append(results[next], measure(all[next], round))
+		}
+	}
+	return results
+}
+
 // Rounds says how contestants take turns.
 type Rounds struct {
 	Callers, N int
 	Turn       time.Duration
 }
 
-// Compare gives each contestant its turn in each round, and starts each round with another one.
-// It returns the turns by library. Of contestants with the same name, only the fastest counts.
+// Compare lets the contestants [Alternate], and returns the turns by library. Of contestants with the
+// same name, only the fastest counts.
 func (r Rounds) Compare(tb testing.TB, all ...Contestant) []Turns {
 	tb.Helper()
 	for _, c := range all {
 		c.For(tb, r.Callers, 200*time.Millisecond) // warm
 	}
-	turns := make([]Turns, len(all))
-	for round := range r.N {
-		for i := range all {
-			next := (round + i) % len(all)
-			turns[next] = append(turns[next], all[next].For(tb, r.Callers, r.Turn))
-		}
+	var turns []Turns
+	for _, ts := range Alternate(r.N, all, func(c Contestant, _ int) Turn { return c.For(tb, r.Callers, r.Turn) }) {
+		turns = append(turns, ts)
 	}
 	return Fastest(turns)
 }
@@ -70,17 +80,13 @@ func (q *Quorum) HandOffs(tb testing.TB, names ...string) []time.Duration {
 	tb.Helper()
 	const processes, rounds = 2, 11
 	job := Job{Callers: 1, Hold: 5 * time.Millisecond, Rest: 2 * time.Millisecond, For: 500 * time.Millisecond}
-	samples := make([][]time.Duration, len(names))
-	for round := range rounds {
-		for i := range names {
-			next := (round + i) % len(names)
-			job.Contender = names[next]
-			samples[next] = append(samples[next], q.Compete(tb, processes, job).HandOffs()...)
-		}
-	}
+	samples := Alternate(rounds, names, func(name string, _ int) []time.Duration {
+		job.Contender = name
+		return q.Compete(tb, processes, job).HandOffs()
+	})
 	var medians []time.Duration
 	for _, took := range samples {
-		medians = append(medians, Median(took).Round(time.Microsecond))
+		medians = append(medians, Median(slices.Concat(took...)).Round(time.Microsecond))
 	}
 	return medians
 }

@@ -43,8 +43,8 @@ func (q *Quorum) Contestants(tb testing.TB) []Contestant {
 	tb.Helper()
 	all := []Contestant{q.ByURI(), q.ThroughClient(tb)}
 	var nodes []rueidis.ClientOption
-	for _, s := range q.Servers {
-		nodes = append(nodes, rueidis.ClientOption{InitAddress: []string{s.Addr}, ForceSingleClient: true})
+	for _, addrs := range q.addrs {
+		nodes = append(nodes, rueidis.ClientOption{InitAddress: addrs, ForceSingleClient: len(addrs) == 1})
 	}
 	if len(nodes) == 1 {
 		return append(all, peersOnOneNode(tb, q.Clients, nodes[0])...)

@@ -51,11 +51,8 @@ func (c Crowd) Share(r CrowdResult) float64 {
 // Measure starts servers and runs the crowd on them.
 func (c Crowd) Measure(tb testing.TB) CrowdResult {
 	tb.Helper()
-	if missing := servers.Installed.Missing(); missing != "" {
-		tb.Fatal(missing)
-	}
 	var near, far []string
-	all := servers.StartN(tb, servers.Installed, c.Nodes, servers.Options{})
+	all := SetUp{Nodes: c.Nodes}.Start(tb, 0).Servers
 	for _, s := range all {
 		near = append(near, s.Addr)
 		if c.Distant {

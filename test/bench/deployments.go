@@ -4,11 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-	"github.com/redis/rueidis"
-
 	"github.com/redlock-go/redlock/redlock"
-	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // DeploymentRounds are the conditions of [CompareOnCluster] and [GuardRatio].
@@ -17,14 +13,8 @@ var DeploymentRounds = Rounds{Callers: 64, N: 7, Turn: 300 * time.Millisecond}
 // CompareOnCluster compares all libraries on a cluster of three shards. Each stores one key for a lock.
 func CompareOnCluster(tb testing.TB) []Turns {
 	tb.Helper()
-	addrs := servers.StartCluster(tb, servers.Installed, servers.ClusterOptions{NoReplicas: true}).Addrs()
-	clients := make(map[Pool][]redis.UniversalClient)
-	for _, pool := range Pools {
-		clients[pool] = append(clients[pool], pool.open(tb, redis.UniversalOptions{Addrs: addrs}, DeploymentRounds.Callers))
-	}
-	all := []Contestant{redlockOn(ThroughClient, newManager(tb, onClients(clients[DefaultPool])))}
-	all = append(all, peersOnOneNode(tb, clients, rueidis.ClientOption{InitAddress: addrs})...)
-	return DeploymentRounds.Compare(tb, all...)
+	q := SetUp{Cluster: true}.Start(tb, DeploymentRounds.Callers)
+	return DeploymentRounds.Compare(tb, q.Contestants(tb)...)
 }
 
 // GuardRatio returns the throughput with a restart guard, relative to that without.

@@ -31,16 +31,20 @@ const (
 
 // Quorum is some servers and what the contestants reach them with.
 type Quorum struct {
-	Servers []*servers.Server
+	Servers []*servers.Server                // without the members of a cluster
 	Manager *redlock.Manager                 // by URI
-	Clients map[Pool][]redis.UniversalClient // one for each server
+	Clients map[Pool][]redis.UniversalClient // one for each node
+
+	addrs [][]string // by node; a cluster has several
 }
 
-// A SetUp is a number of servers and the way to them.
+// A SetUp is a number of servers and the way to them, or else a cluster.
 type SetUp struct {
 	Nodes int
 	TLS   bool
 	Delay time.Duration // on the way to the first server
+
+	Cluster bool // of three shards, which is the only node
 }
 
 // Start starts [Nodes] servers that are reached directly.
@@ -60,11 +64,14 @@ func (u SetUp) Start(tb testing.TB, callers int) *Quorum {
 		ca := servers.NewCA(tb)
 		options.TLS, secure = &servers.TLS{CA: ca, Cert: ca.Server(tb)}, ca.Config(tb)
 	}
-	q := &Quorum{
-		Servers: servers.StartN(tb, servers.Installed, u.Nodes, options),
-		Clients: make(map[Pool][]redis.UniversalClient),
-	}
+	q := &Quorum{Clients: make(map[Pool][]redis.UniversalClient)}
 	var cfg redlock.Config
+	if u.Cluster {
+		seeds := servers.StartCluster(tb, servers.Installed, servers.ClusterOptions{NoReplicas: true}).Addrs()
+		cfg.Nodes = append(cfg.Nodes, redlock.Node{Cluster: seeds})
+		q.addrs = append(q.addrs, seeds)
+	}
+	q.Servers = servers.StartN(tb, servers.Installed, u.Nodes, options)
 	for i, s := range q.Servers {
 		node := redlock.Node{Host: "127.0.0.1", Port: s.Port, TLSConfig: secure}
 		if i == 0 && u.Delay > 0 {
@@ -73,17 +80,24 @@ func (u SetUp) Start(tb testing.TB, callers int) *Quorum {
 			defer far.Delay(proxy.ToServer, u.Delay) // once all are connected
 		}
 		cfg.Nodes = append(cfg.Nodes, node)
-		if callers == 0 {
-			continue
-		}
-		for _, pool := range Pools {
-			client := pool.open(tb, redis.UniversalOptions{Addrs: []string{node.String()}, TLSConfig: secure}, callers)
-			q.Clients[pool] = append(q.Clients[pool], client)
-		}
+		q.addrs = append(q.addrs, []string{node.String()})
+	}
+	if callers > 0 {
+		q.openClients(tb, secure, callers)
 	}
 	q.Manager = newManager(tb, cfg)
 	q.awaitAll(tb)
 	return q
+}
+
+func (q *Quorum) openClients(tb testing.TB, secure *tls.Config, callers int) {
+	tb.Helper()
+	for _, addrs := range q.addrs {
+		for _, pool := range Pools {
+			client := pool.open(tb, redis.UniversalOptions{Addrs: addrs, TLSConfig: secure}, callers)
+			q.Clients[pool] = append(q.Clients[pool], client)
+		}
+	}
 }
 
 // newManager returns a manager that is closed when the benchmark ends.

@@ -11,7 +11,6 @@ import (
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
-	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // The conditions of [MeasureRecipes].
@@ -31,11 +30,8 @@ type Recipes struct {
 // MeasureRecipes measures the recipes and their baselines in alternating turns.
 func MeasureRecipes(tb testing.TB) Recipes {
 	tb.Helper()
-	if missing := servers.Installed.Missing(); missing != "" {
-		tb.Fatal(missing)
-	}
 	var cfg redlock.Config
-	for _, s := range servers.StartN(tb, servers.Installed, Nodes, servers.Options{}) {
+	for _, s := range Start(tb, 0).Servers {
 		cfg.Nodes = append(cfg.Nodes, redlock.Addr("127.0.0.1", proxy.StartRelay(tb, s.Addr, RecipeRTT).Port))
 	}
 	from := newManager(tb, cfg)
