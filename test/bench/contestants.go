@@ -53,7 +53,7 @@ func (q *Quorum) Contestants(tb testing.TB) []Contestant {
 		for _, pool := range Pools {
 			all = append(all, q.Redsync(pool, failFast))
 		}
-		all = append(all, redsyncOnRueidis(tb, nodes, failFast))
+		all = append(all, redsyncOnRueidis(tb, nodes, failFast)...)
 	}
 	return all
 }
@@ -65,7 +65,7 @@ func peersOnOneNode(tb testing.TB, clients map[Pool][]redis.UniversalClient, nod
 	for _, pool := range Pools {
 		all = append(all, redsyncOn(pool.label(Redsync), newRedsync(clients[pool]), false))
 	}
-	all = append(all, redsyncOnRueidis(tb, []rueidis.ClientOption{node}, false))
+	all = append(all, redsyncOnRueidis(tb, []rueidis.ClientOption{node}, false)...)
 	for _, pool := range Pools {
 		all = append(all, redislockOn(pool.label(Redislock), clients[pool][0]))
 	}
@@ -113,18 +113,22 @@ func newRedsync(clients []redis.UniversalClient) *redsync.Redsync {
 	return redsync.New(pools...)
 }
 
-// redsyncOnRueidis returns redsync with its adapter for rueidis, a client that pipelines.
-func redsyncOnRueidis(tb testing.TB, nodes []rueidis.ClientOption, failFast bool) Contestant {
+// redsyncOnRueidis returns redsync with its adapter for rueidis, a client that pipelines concurrent calls.
+func redsyncOnRueidis(tb testing.TB, nodes []rueidis.ClientOption, failFast bool) (all []Contestant) {
 	tb.Helper()
-	var pools []redsyncredis.Pool
-	for _, node := range nodes {
-		node.PipelineMultiplex = -1 // one connection, as rueidislock has
-		client, err := rueidis.NewClient(node)
-		require.NoError(tb, err)
-		tb.Cleanup(client.Close)
-		pools = append(pools, redsyncrueidis.NewPool(rueidiscompat.NewAdapter(client)))
+	const defaultConnections, oneConnection = 0, -1 // rueidislock always has one
+	for _, multiplex := range []int{defaultConnections, oneConnection} {
+		var pools []redsyncredis.Pool
+		for _, node := range nodes {
+			node.PipelineMultiplex = multiplex
+			client, err := rueidis.NewClient(node)
+			require.NoError(tb, err)
+			tb.Cleanup(client.Close)
+			pools = append(pools, redsyncrueidis.NewPool(rueidiscompat.NewAdapter(client)))
+		}
+		all = append(all, redsyncOn(Redsync+" on rueidis", redsync.New(pools...), failFast))
 	}
-	return redsyncOn(Redsync+" on rueidis", redsync.New(pools...), failFast)
+	return all
 }
 
 func redsyncOn(name string, r *redsync.Redsync, failFast bool) Contestant {
