@@ -1,0 +1,23 @@
+//go:build full
+
+package cli_test
+
+import "testing"
+
+// A host name is refused if it lists several masters whose addresses have an IPv6 zone. Only a hosts file can
+// give them one, so the servers and the command have their own namespaces. The test runs alone, because a
+// manager waits only briefly for the other addresses.
+func TestHosts_IPv6Zone(t *testing.T) {
+	b := newSerialBed(t, 0)
+	b.write("hosts", "fe80::1%lo one both\nfe80::2%lo both\n")
+	b.write("script", `mount --bind hosts /etc/hosts
+		ip link set lo up
+		for n in 1 2; do
+			ip address add fe80::$n/64 dev lo nodad
+			redis-server --bind fe80::$n%lo --protected-mode no --save '' >log$n &
+			until grep -qs 'Ready to accept' log$n; do kill -0 $!; sleep 0.01; done
+		done
+		REDLOCK_NODES=one redlock run job echo granted
+		REDLOCK_NODES=both redlock run job echo granted again`)
+	b.run(b.container()+"--net sh -e script", 78, "granted\n", "is a load balancer")
+}
