@@ -22,10 +22,11 @@ const (
 	WithQueue     = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
 	WithReaders   = "b93848d99f3af71dfe9e4dd3f63e898ff9150251"
 	WithTurnstile = "9fd6ca0cbeca5bc572d3a6fd2f163c36a3b3916f" // the queue in which only the first waiter tries
+	WithObserve   = "200381b22db1b348c62636abdaa67879836aaaeb"
 )
 
 // released lists them in order.
-var released = []string{BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile}
+var released = []string{BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile, WithObserve}
 
 // Current is the version of the working tree.
 const Current = "current"
