@@ -37,7 +37,9 @@ var noNotifications = &maintnotifications.Config{Mode: maintnotifications.ModeDi
 
 func newClient(t *testing.T, network *fakeredis.Net, options redis.Options) *redis.Client {
 	options.Addr = address
-	options.Dialer = network.DialContext
+	if options.Dialer == nil {
+		options.Dialer = network.DialContext
+	}
 	options.Protocol = 2
 	options.MaintNotificationsConfig = noNotifications
 	client := redis.NewClient(&options)
@@ -130,6 +132,24 @@ func TestUndocumented_ExecAside(t *testing.T) {
 		server.Kill()
 		_, err := execAside(ctx, client, link.WitnessCommands)
 		require.Equal(t, "the error for a stopped server is a dial error", link.IsDialError(err), true)
+	})
+}
+
+// The Dialer finds the context of execAside among the values of its own.
+func TestUndocumented_DialerContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		network.Start(t, address)
+		var found any
+		client := newClient(t, network, redis.Options{Dialer: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			found = ctx.Value(asideKey{})
+			return network.DialContext(ctx, "tcp", address)
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := execAside(ctx, client, link.WitnessCommands)
+		require.NoError(t, err)
+		require.Equal(t, "the value in the Dialer", found, any(ctx))
 	})
 }
 
