@@ -48,6 +48,7 @@ func checkHandoffs(r *run) (found []violation) {
 						late := violated(nil, "%q was free for %v %v, while callers waited", resource, idle.length(), idle)
 						late.delay = idle.length() - r.handoffTime()
 						late.after = r.holdEndingAt(resource, v.from)
+						late.gaveUp = r.countGivenUp(resource, idle)
 						found = append(found, late)
 					}
 				}
@@ -65,6 +66,17 @@ func (r *run) holdEndingAt(resource string, end time.Duration) *hold {
 		}
 	}
 	return nil
+}
+
+// countGivenUp returns how many waits for a resource a deadline has ended during a period.
+func (r *run) countGivenUp(resource string, during span) (n int) {
+	for _, c := range r.failedCalls() {
+		isWait := c.caller.resource == resource && len(c.holds) == 0
+		if isWait && errors.Is(c.err, context.DeadlineExceeded) && during.overlaps(span{c.to, c.to}) {
+			n++
+		}
+	}
+	return n
 }
 
 // handoffTime returns ten round trips. In a quorum, the far node decides when the near ones differ. That happens if
