@@ -130,8 +130,11 @@ func (r *run) startServer(roundTrip time.Duration) *fakeredis.Node {
 func (r *run) adopt(server *fakeredis.Node, roundTrip time.Duration) *fakeredis.Node {
 	server.SetDelay(roundTrip/2, roundTrip/2)
 	server.SetACL(r.aclRules...)
-	if roundTrip == near { // a far server does not decide an attempt that the near ones refuse
-		r.noteRefusals(server)
+	if roundTrip == near {
+		server.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+			r.noteAttempt(server, c)
+			return fakeredis.Action{}
+		})
 	}
 	r.servers = append(r.servers, server)
 	return server

@@ -47,8 +47,8 @@ func checkHandoffs(r *run) (found []violation) {
 					if idle := v.within(healthy); idle.length() > r.handoffTime() {
 						late := violated(nil, "%q was free for %v %v, while callers waited", resource, idle.length(), idle)
 						late.delay = idle.length() - r.handoffTime()
-						late.after = r.holdEndingAt(resource, v.from)
-						late.gaveUp = r.countGivenUp(resource, idle)
+						late.resource = resource
+						late.vacancy = v
 						found = append(found, late)
 					}
 				}
@@ -56,27 +56,6 @@ func checkHandoffs(r *run) (found []violation) {
 		}
 	}
 	return found
-}
-
-// holdEndingAt returns the hold of a resource that has ended at the given time, or nil.
-func (r *run) holdEndingAt(resource string, end time.Duration) *hold {
-	for _, h := range r.allHolds() {
-		if h.caller.resource == resource && h.to == end {
-			return h
-		}
-	}
-	return nil
-}
-
-// countGivenUp returns how many waits for a resource a deadline has ended during a period.
-func (r *run) countGivenUp(resource string, during span) (n int) {
-	for _, c := range r.failedCalls() {
-		isWait := c.caller.resource == resource && len(c.holds) == 0
-		if isWait && errors.Is(c.err, context.DeadlineExceeded) && during.overlaps(span{c.to, c.to}) {
-			n++
-		}
-	}
-	return n
 }
 
 // handoffTime returns ten round trips. In a quorum, the far node decides when the near ones differ. That happens if

@@ -1,0 +1,81 @@
+package table
+
+import (
+	"crypto/sha1"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/scripts"
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+)
+
+// The public API does not show single attempts. An exception whose cause is a race finds it in what the servers saw.
+
+// An attempt is one try to acquire an exclusive lock or a permit, as the near servers have seen it.
+type attempt struct {
+	key, token string
+	at         time.Duration // when it reached the first of them
+	isFirst    bool          // of its call
+	grants     int
+}
+
+var setDigest, acquireDigest = digest(scripts.Set), digest(scripts.Acquire)
+
+func digest(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }
+
+// noteAttempt records the command that a near server is about to execute, if it is an acquire.
+func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
+	var a attempt
+	switch {
+	case c.Name == "SET":
+		a = attempt{key: c.Args[0], token: c.Args[1], isFirst: true}
+	case c.Name == "EVALSHA" && (c.Args[0] == setDigest || c.Args[0] == acquireDigest):
+		a = attempt{key: c.Args[2], token: c.Args[3], isFirst: c.Args[0] == setDigest}
+	default:
+		return
+	}
+	a.at = r.now()
+	isFree := server.Get(a.key) == ""
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.attempts[a.token] == nil {
+		r.attempts[a.token] = &a
+	}
+	if isFree {
+		r.attempts[a.token].grants++
+	}
+}
+
+// hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
+// period and satisfies f.
+func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bool {
+	for _, a := range r.attempts {
+		if strings.HasPrefix(a.key, keyPrefix+resource) && during.overlaps(span{a.at, a.at}) && f(a) {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitsFarNode reports whether an attempt has won only one near node of a quorum, so that the far one decides it.
+func (r *run) awaitsFarNode(a *attempt) bool { return r.isQuorum() && a.grants == 1 }
+
+// raceTime is how long after a race a manager may still believe in a holder elsewhere.
+const raceTime = 100 * time.Millisecond
+
+// followsRace reports whether the refusal of a first attempt has reached the manager just before a hold, at a
+// moment when no caller held the resource. The manager then assumes a holder elsewhere, so the next local
+// release wakes no waiter.
+func (r *run) followsRace(h *hold) bool {
+	resource := h.caller.resource
+	return r.hasAttempt(resource, span{h.from - raceTime, h.from}, func(a *attempt) bool {
+		replied := a.at + near/2
+		isHolding := func(other *hold) bool {
+			return other.caller.resource == resource && other.from < replied && replied < other.to
+		}
+		return a.isFirst && a.grants == 0 && !slices.ContainsFunc(r.allHolds(), isHolding)
+	})
+}
