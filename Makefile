@@ -190,7 +190,7 @@ fuzz-once: FUZZ_FLAG = -args -test.fuzzcachedir $(BIN)/fuzz -test.fuzz
 fuzz-once: fuzz ## Start the fuzzer on each target, for one input
 
 bench: ## Measure beside other libraries, and write docs/benchmarks.md
-	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 60m ./bench/report
+	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 120m ./bench/report
 
 bench-throughput: ## Compare the libraries on one server and on five, and write that section
 	cd test && $(GO) test -run '^$$' -bench Throughput -benchtime 1x -timeout 30m ./bench/report
@@ -198,8 +198,8 @@ bench-throughput: ## Compare the libraries on one server and on five, and write 
 bench-matrix: ## Compare the libraries on distant servers, and write that section of docs/benchmarks.md
 	cd test && $(GO) test -v -run '^$$' -bench Matrix -benchtime 1x ./bench/report
 
-bench-contention: ## Measure many managers on one lock or semaphore, and write that section
-	cd test && $(GO) test -run '^$$' -bench Contention -benchtime 1x -timeout 30m ./bench/report
+bench-contention: ## Measure arriving requests and loops on one lock or semaphore, and write those sections
+	cd test && $(GO) test -run '^$$' -bench 'Arrivals|Contention' -benchtime 1x -timeout 60m ./bench/report
 
 bench-shared: ## Measure readers alone and with a writer, and write that section
 	cd test && $(GO) test -run '^$$' -bench Shared -benchtime 1x ./bench/report

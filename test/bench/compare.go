@@ -17,7 +17,7 @@ func (ts Turns) PerSecond() float64 { return MedianOf(ts, Turn.PerSecond) }
 
 // Latency is the time within which that share of the cycles was done.
 func (ts Turns) Latency(share float64) time.Duration {
-	return MedianOf(ts, func(t Turn) time.Duration { return t.Latencies[int(share*float64(len(t.Latencies)))] })
+	return MedianOf(ts, func(t Turn) time.Duration { return Percentile(t.Latencies, share) })
 }
 
 // Failed is the sum of the tries that failed.

@@ -18,13 +18,14 @@ import (
 
 // The conditions of a [Crowd].
 const (
+	CrowdRounds   = 3 // of which each published figure is the median
 	CrowdHold     = 2 * time.Millisecond
 	CrowdDistance = 4 * time.Millisecond // the extra round-trip time of the distant half
 	CrowdWarmUp   = 1500 * time.Millisecond
 	CrowdTime     = 3 * time.Second
 )
 
-// A Crowd is a number of clients, each with its own connections, that acquire one resource in a loop.
+// A Crowd is a number of clients, each with its own connections, that contend for one resource.
 type Crowd struct {
 	Library Library
 	Clients int
@@ -32,7 +33,8 @@ type Crowd struct {
 	Nodes   int
 	Distant bool // every other client is CrowdDistance farther away
 	Hold    time.Duration
-	Permits int // the most holders at once; 0 for a lock
+	Varied  bool // each hold lasts from half to one and a half times Hold, so that they do not end in waves
+	Permits int  // the most holders at once; 0 for a lock
 }
 
 // CrowdResult describes the time after the warm-up.
@@ -41,15 +43,28 @@ type CrowdResult struct {
 	Requests    float64       // per acquisition and server
 	ServerTime  time.Duration // in scripts, per acquisition and server
 	LongestWait time.Duration // including the waits that had not ended
+	InUse       float64       // the part of the time for which the lock, or the average permit, was held
 }
 
-// Share returns the part of the possible work that the crowd has done.
-func (c Crowd) Share(r CrowdResult) float64 {
-	return r.PerSecond * c.Hold.Seconds() / float64(max(c.Permits, 1))
+// MedianResult returns the median of each figure.
+func MedianResult(all []CrowdResult) CrowdResult {
+	return CrowdResult{
+		PerSecond:   MedianOf(all, func(r CrowdResult) float64 { return r.PerSecond }),
+		Requests:    MedianOf(all, func(r CrowdResult) float64 { return r.Requests }),
+		ServerTime:  MedianOf(all, func(r CrowdResult) time.Duration { return r.ServerTime }),
+		LongestWait: MedianOf(all, func(r CrowdResult) time.Duration { return r.LongestWait }),
+		InUse:       MedianOf(all, func(r CrowdResult) float64 { return r.InUse }),
+	}
 }
 
-// Measure starts servers and runs the crowd on them.
+// Measure starts servers, on which each caller acquires the resource in a loop.
 func (c Crowd) Measure(tb testing.TB) CrowdResult {
+	tb.Helper()
+	return c.start(tb).measure()
+}
+
+// start starts the servers and opens the clients.
+func (c Crowd) start(tb testing.TB) *crowdRun {
 	tb.Helper()
 	var near, far []string
 	all := SetUp{Nodes: c.Nodes}.Start(tb, 0).Servers
@@ -60,21 +75,21 @@ func (c Crowd) Measure(tb testing.TB) CrowdResult {
 		}
 	}
 	run := &crowdRun{Crowd: c, tb: tb, server: all[0]}
-	takes := make([]Take, c.Clients)
-	for i := range takes {
+	for i := range c.Clients {
 		addrs := near
 		if c.Distant && i%2 == 1 {
 			addrs = far
 		}
-		takes[i] = c.Library(tb, addrs, run.requests.dial)
+		run.takes = append(run.takes, c.Library(tb, addrs, run.requests.dial))
 	}
-	return run.measure(takes)
+	return run
 }
 
 type crowdRun struct {
 	Crowd
 	tb           testing.TB
 	server       *servers.Server
+	takes        []Take // by client
 	requests     requestCounter
 	acquisitions atomic.Int64
 	holders      atomic.Int64
@@ -85,11 +100,11 @@ type crowdRun struct {
 	result CrowdResult
 }
 
-func (r *crowdRun) measure(takes []Take) CrowdResult {
+func (r *crowdRun) measure() CrowdResult {
 	ctx, stop := context.WithCancel(r.tb.Context())
 	defer stop()
 	var callers sync.WaitGroup
-	for _, take := range takes {
+	for _, take := range r.takes {
 		for range max(r.Callers, 1) {
 			callers.Go(func() {
 				time.Sleep(rand.N(RedislockRetry)) // so that pollers are not in step
@@ -138,16 +153,27 @@ func (r *crowdRun) loop(ctx context.Context, take Take) {
 			return
 		}
 		r.noteAcquisition(ctx)
-		if holders := r.holders.Add(1); holders > int64(max(r.Permits, 1)) && ctx.Err() == nil {
-			r.tb.Errorf("%d holders at once", holders)
-		}
-		time.Sleep(r.Hold)
-		r.holders.Add(-1)
+		acquired := time.Now()
+		r.hold(ctx)
+		r.noteHold(acquired)
 		if err := release(context.Background()); err != nil {
 			r.fail(ctx, "release", err)
 			return
 		}
 	}
+}
+
+// hold does the work under a lock that was acquired with ctx, and checks the number of holders.
+func (r *crowdRun) hold(ctx context.Context) {
+	defer r.holders.Add(-1)
+	if holders := r.holders.Add(1); holders > int64(max(r.Permits, 1)) && ctx.Err() == nil {
+		r.tb.Errorf("%d holders at once", holders)
+	}
+	d := r.Hold
+	if r.Varied {
+		d = r.Hold/2 + rand.N(r.Hold)
+	}
+	time.Sleep(d)
 }
 
 // fail reports an error, unless the end of the run has caused it.
@@ -166,6 +192,17 @@ func (r *crowdRun) noteAcquisition(ctx context.Context) {
 	if !r.from.IsZero() && ctx.Err() == nil && r.Permits == 0 && n%int64(r.Clients) == 0 {
 		r.result.PerSecond = float64(n) / time.Since(r.from).Seconds()
 	}
+}
+
+// noteHold counts the part of a hold that falls into the measured time.
+func (r *crowdRun) noteHold(acquired time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.from.IsZero() {
+		return
+	}
+	held := min(time.Since(r.from), CrowdTime) - max(acquired.Sub(r.from), 0)
+	r.result.InUse += max(held, 0).Seconds() / CrowdTime.Seconds() / float64(max(r.Permits, 1))
 }
 
 func (r *crowdRun) noteWait(asked time.Time) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"math"
+	"math/rand/v2"
 	"net"
 	"testing"
 	"time"
@@ -88,15 +89,24 @@ func dialClients(tb testing.TB, addrs []string, dial Dial) (clients []redis.Univ
 	return clients
 }
 
-// RedsyncLibrary is redsync with its default retry delay. It does not give up.
-func RedsyncLibrary(tb testing.TB, addrs []string, dial Dial) Take {
-	r := newRedsync(dialClients(tb, addrs, dial))
-	return func(ctx context.Context, resource string) (func(context.Context) error, error) {
-		mutex := r.NewMutex(resource, redsync.WithExpiry(TTL), redsync.WithTries(math.MaxInt))
-		if err := mutex.LockContext(ctx); err != nil {
-			return nil, err
+// ShortRetry is the delay for a polling peer whose user wants short waits, at the cost of more requests.
+const ShortRetry = 5 * time.Millisecond
+
+// ShortRedsyncRetry retries after [ShortRetry] on average. Like redsync's default, the delay is random.
+var ShortRedsyncRetry = redsync.WithRetryDelayFunc(func(int) time.Duration { return ShortRetry/2 + rand.N(ShortRetry) })
+
+// RedsyncLibrary is redsync, by default with its own retry delay. Only the context makes it give up.
+func RedsyncLibrary(options ...redsync.Option) Library {
+	options = append(options, redsync.WithExpiry(TTL), redsync.WithTries(math.MaxInt))
+	return func(tb testing.TB, addrs []string, dial Dial) Take {
+		r := newRedsync(dialClients(tb, addrs, dial))
+		return func(ctx context.Context, resource string) (func(context.Context) error, error) {
+			mutex := r.NewMutex(resource, options...)
+			if err := mutex.LockContext(ctx); err != nil {
+				return nil, err
+			}
+			return func(ctx context.Context) error { return unlockRedsync(ctx, mutex) }, nil
 		}
-		return func(ctx context.Context) error { return unlockRedsync(ctx, mutex) }, nil
 	}
 }
 
@@ -104,15 +114,17 @@ func RedsyncLibrary(tb testing.TB, addrs []string, dial Dial) Take {
 const RedislockRetry = 100 * time.Millisecond
 
 // RedislockLibrary is bsm/redislock on one server.
-func RedislockLibrary(tb testing.TB, addrs []string, dial Dial) Take {
-	locker := redislock.New(dialClients(tb, addrs, dial)[0])
-	options := &redislock.Options{RetryStrategy: redislock.LinearBackoff(RedislockRetry)}
-	return func(ctx context.Context, resource string) (func(context.Context) error, error) {
-		lock, err := locker.Obtain(ctx, resource, TTL, options)
-		if err != nil {
-			return nil, err
+func RedislockLibrary(retry time.Duration) Library {
+	return func(tb testing.TB, addrs []string, dial Dial) Take {
+		locker := redislock.New(dialClients(tb, addrs, dial)[0])
+		options := &redislock.Options{RetryStrategy: redislock.LinearBackoff(retry)}
+		return func(ctx context.Context, resource string) (func(context.Context) error, error) {
+			lock, err := locker.Obtain(ctx, resource, TTL, options)
+			if err != nil {
+				return nil, err
+			}
+			return lock.Release, nil
 		}
-		return lock.Release, nil
 	}
 }
 

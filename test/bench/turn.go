@@ -114,3 +114,8 @@ func Median[T float64 | time.Duration](values []T) T {
 	sorted := slices.Sorted(slices.Values(values))
 	return sorted[len(sorted)/2]
 }
+
+// Percentile returns the time that a share of the sorted times does not exceed.
+func Percentile(sorted []time.Duration, share float64) time.Duration {
+	return sorted[int(share*float64(len(sorted)))]
+}

@@ -17,7 +17,7 @@ import (
 //go:embed contention.tmpl
 var contentionTemplate string
 
-// BenchmarkContention regenerates only the section on contention and its plot.
+// BenchmarkContention regenerates only the section on contention in a loop, and its plot.
 func BenchmarkContention(b *testing.B) { writeSection(b, contentionSection(b)) }
 
 // The table has the figures for these numbers of contenders. The plot has the others too.
@@ -38,19 +38,27 @@ var (
 	}
 
 	// Those that can use a quorum come first, so that each library has the same index in all curves.
-	libraries = []struct {
-		name     string
-		open     bench.Library
-		maxNodes int
-		style    string // of its line in the plot
-	}{
+	libraries = []library{
 		{bench.ByURI, bench.RedlockLibrary, bench.Nodes, `stroke="#c33"`},
 		{bench.ThroughClient, bench.ClientLibrary, bench.Nodes, `stroke="#e93" stroke-dasharray="10 3"`},
-		{bench.Redsync, bench.RedsyncLibrary, bench.Nodes, `stroke="#38c" stroke-dasharray="6 3"`},
-		{bench.Redislock, bench.RedislockLibrary, 1, `stroke="#3a6" stroke-dasharray="6 2 2 2"`},
+		{bench.Redsync, bench.RedsyncLibrary(), bench.Nodes, `stroke="#38c" stroke-dasharray="6 3"`},
+		{bench.Redislock, bench.RedislockLibrary(bench.RedislockRetry), 1, `stroke="#3a6" stroke-dasharray="6 2 2 2"`},
 		{bench.Rueidislock, bench.RueidislockLibrary, 1, `stroke="#888" stroke-dasharray="2 2"`},
 	}
 )
+
+// A library is a contestant with some settings.
+type library struct {
+	name     string
+	open     bench.Library
+	maxNodes int
+	style    string // of its line in the plot
+}
+
+// forNodes returns the libraries that can use so many servers.
+func forNodes(all []library, nodes int) []library {
+	return slices.DeleteFunc(slices.Clone(all), func(l library) bool { return nodes > l.maxNodes })
+}
 
 // curves holds the results of one set-up, by library and then by the number of contenders.
 type curves [][]bench.CrowdResult
@@ -59,34 +67,28 @@ func contentionSection(b *testing.B) string {
 	var rows table
 	all := make([]curves, len(setUps))
 	for s, setUp := range setUps {
-		for _, library := range libraries {
-			if setUp.nodes > library.maxNodes {
-				continue
-			}
-			var curve []bench.CrowdResult
-			for _, clients := range contenders {
-				crowd := bench.Crowd{
-					Library: library.open, Clients: clients, Nodes: setUp.nodes, Distant: setUp.distant, Hold: bench.CrowdHold,
+		contestants := forNodes(libraries, setUp.nodes)
+		all[s] = make(curves, len(contestants))
+		for _, clients := range contenders {
+			newCrowd := func(l library) bench.Crowd {
+				return bench.Crowd{
+					Library: l.open, Clients: clients, Nodes: setUp.nodes, Distant: setUp.distant, Hold: bench.CrowdHold,
 				}
-				b.Run(fmt.Sprint(setUp.title, "/", library.name, "/", clients), func(b *testing.B) {
-					curve = append(curve, crowd.Measure(b))
-				})
 			}
-			all[s] = append(all[s], curve)
+			for l, result := range measureCrowds(b, fmt.Sprint(setUp.title, "/", clients), contestants, newCrowd) {
+				all[s][l] = append(all[s][l], result)
+			}
 		}
 		if setUp.name != "" {
 			all[s].addRows(&rows, setUp.name)
 		}
 	}
 	semaphores := semaphoreRows(b)
-	if b.Failed() {
-		b.FailNow()
-	}
 	if err := os.WriteFile(filepath.Join(root, "docs/contention.svg"), []byte(plotContention(all)), 0o644); err != nil {
 		b.Fatal(err)
 	}
 	return render(b, contentionTemplate, map[string]any{
-		"Rows": rows, "Semaphores": semaphores, "Few": fewContenders, "Many": manyContenders, "Retry": bench.RedislockRetry,
+		"Rows": rows, "Semaphores": semaphores, "Few": fewContenders, "Many": manyContenders, "Rounds": bench.CrowdRounds,
 		"Hold": bench.CrowdHold, "Distance": bench.CrowdDistance, "Time": bench.CrowdTime, "WarmUp": bench.CrowdWarmUp,
 	})
 }
@@ -105,19 +107,21 @@ func (c curves) addRows(rows *table, setUp string) {
 }
 
 func semaphoreRows(b *testing.B) (rows table) {
-	for _, crowd := range []bench.Crowd{
+	crowds := []bench.Crowd{
 		{Permits: 10, Clients: 10, Callers: 2, Hold: 100 * time.Millisecond},
 		{Permits: 100, Clients: 10, Callers: 20, Hold: 100 * time.Millisecond},
 		{Permits: 100, Clients: 200, Callers: 1, Hold: 100 * time.Millisecond},
 		{Permits: 1000, Clients: 10, Callers: 200, Hold: time.Second},
-	} {
-		crowd.Library = bench.SemaphoreLibrary(crowd.Permits)
-		crowd.Nodes = bench.Nodes
-		name := fmt.Sprint(crowd.Permits, " | ", crowd.Clients)
-		b.Run(name, func(b *testing.B) {
-			r := crowd.Measure(b)
-			rows.add(name, "%d | %v | %.0f%% | %.1f", crowd.Clients*crowd.Callers, crowd.Hold, 100*crowd.Share(r), r.Requests)
-		})
+	}
+	results := measureCrowds(b, "semaphore", crowds, func(c bench.Crowd) bench.Crowd {
+		c.Library = bench.SemaphoreLibrary(c.Permits)
+		c.Nodes = bench.Nodes
+		c.Varied = true
+		return c
+	})
+	for i, c := range crowds {
+		rows.add(fmt.Sprint(c.Permits, " | ", c.Clients), "%d | %v | %.0f%% | %.1f",
+			c.Clients*c.Callers, c.Hold, 100*results[i].InUse, results[i].Requests)
 	}
 	return rows
 }
@@ -144,8 +148,8 @@ func plotContention(all []curves) string {
 			func(v float64) float64 { return math.Log10(max(v, 1)) / 4 }, longestWait)
 	}
 	fmt.Fprintf(svg, `<text x="20" y="%d">Each contender holds one lock for %v, without a pause. `+
-		"Each point is one run of %v, which cuts off longer waits.</text>\n",
-		2*panelHeight+38, bench.CrowdHold, bench.CrowdTime)
+		"Each point is the median of %d runs of %v, which cut off longer waits.</text>\n",
+		2*panelHeight+38, bench.CrowdHold, bench.CrowdRounds, bench.CrowdTime)
 	return svg.String() + "</svg>\n"
 }
 

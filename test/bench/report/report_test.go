@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 
@@ -35,7 +36,8 @@ func BenchmarkReport(b *testing.B) {
 	stressed := underStress(b)
 	var handOffs table
 	b.Run("handoff", func(b *testing.B) { handOffs = handOffRows(b) })
-	var contention, shared, distant, deployments, recipes, renewal string
+	var arrivals, contention, shared, distant, deployments, recipes, renewal string
+	b.Run("arrivals", func(b *testing.B) { arrivals = arrivalsSection(b) })
 	b.Run("contention", func(b *testing.B) { contention = contentionSection(b) })
 	b.Run("shared", func(b *testing.B) { shared = sharedSection(b) })
 	b.Run("matrix", func(b *testing.B) { distant = matrixSection(b) })
@@ -44,7 +46,7 @@ func BenchmarkReport(b *testing.B) {
 	b.Run("renewal", func(b *testing.B) { renewal = renewalSection(b) })
 	text := render(b, page, map[string]any{
 		"Throughput": throughput, "Stressed": stressed, "HandOffs": handOffs, "Renewal": renewal, "Matrix": distant,
-		"Deployments": deployments, "Recipes": recipes, "Contention": contention, "Shared": shared,
+		"Deployments": deployments, "Recipes": recipes, "Arrivals": arrivals, "Contention": contention, "Shared": shared,
 		"Machine": fmt.Sprintf("%d cores of %s, with %s and %s", runtime.NumCPU(), processor(), runtime.Version(), server),
 	})
 	if b.Failed() {
@@ -76,6 +78,42 @@ func (t *table) add(name any, format string, args ...any) {
 }
 
 func (t table) String() string { return strings.Join(t, "\n") }
+
+// millis formats d in milliseconds, with at least two digits.
+func millis(d time.Duration) string {
+	ms := d.Seconds() * 1000
+	if ms >= 10 {
+		return fmt.Sprintf("%.0f", ms)
+	}
+	return fmt.Sprintf("%.2g", ms)
+}
+
+// alternate measures each contestant in the rounds of a crowd. Each measurement is a benchmark of its own,
+// so that its servers and clients are gone before the next.
+func alternate[C, Result any](
+	b *testing.B, name string, all []C, measure func(b *testing.B, c C, round int) Result,
+) [][]Result {
+	results := bench.Alternate(bench.CrowdRounds, all, func(c C, round int) (result Result) {
+		b.Run(name, func(b *testing.B) { result = measure(b, c, round) })
+		return result
+	})
+	if b.Failed() {
+		b.FailNow()
+	}
+	return results
+}
+
+// measureCrowds returns the median result of the crowd that newCrowd makes for each contestant.
+func measureCrowds[C any](
+	b *testing.B, name string, all []C, newCrowd func(C) bench.Crowd,
+) (medians []bench.CrowdResult) {
+	measure := func(b *testing.B, c C, _ int) bench.CrowdResult { return newCrowd(c).Measure(b) }
+	for _, results := range alternate(b, name, all, measure) {
+		medians = append(medians, bench.MedianResult(results))
+	}
+	fmt.Printf("%s: %+v\n", name, medians) // a later failure would discard them
+	return medians
+}
 
 // checkFailures fails the benchmark if a call of this library has failed. It logs the failures of a peer.
 func checkFailures(b *testing.B, turns bench.Turns) {

@@ -23,15 +23,12 @@ func sharedSection(b *testing.B) string {
 		readers int
 		hold    time.Duration
 	}{{10, 20 * time.Millisecond}, {100, 50 * time.Millisecond}, {1000, 300 * time.Millisecond}} {
-		var results [2]bench.CrowdResult // by the number of writers
-		for writers := range results {
-			b.Run(fmt.Sprint(c.readers, "/", writers), func(b *testing.B) {
-				results[writers] = bench.Crowd{
-					Library: bench.SharedLibrary(writers, readerManagers),
-					Clients: writers + c.readers, Permits: c.readers, Nodes: bench.Nodes, Hold: c.hold,
-				}.Measure(b)
-			})
-		}
+		results := measureCrowds(b, fmt.Sprint(c.readers), []int{0, 1}, func(writers int) bench.Crowd {
+			return bench.Crowd{
+				Library: bench.SharedLibrary(writers, readerManagers),
+				Clients: writers + c.readers, Permits: c.readers, Nodes: bench.Nodes, Hold: c.hold,
+			}
+		})
 		alone, mixed := results[0], results[1]
 		rows.add(c.readers, "%v", c.hold)
 		rows.add(c.readers, "%.0f (%.0f)", alone.PerSecond, mixed.PerSecond)
@@ -39,10 +36,5 @@ func sharedSection(b *testing.B) string {
 		rows.add(c.readers, "%d (%d)", alone.ServerTime.Microseconds(), mixed.ServerTime.Microseconds())
 		rows.add(c.readers, "%.0f (%.0f)", longestWait(alone), longestWait(mixed))
 	}
-	if b.Failed() {
-		b.FailNow()
-	}
-	return render(b, sharedTemplate, map[string]any{
-		"Rows": rows, "Managers": readerManagers, "Time": bench.CrowdTime, "WarmUp": bench.CrowdWarmUp,
-	})
+	return render(b, sharedTemplate, map[string]any{"Rows": rows, "Managers": readerManagers})
 }

@@ -23,15 +23,6 @@ func throughputSection(b *testing.B) string {
 	return render(b, throughputTemplate, map[string]any{"Rows": rows})
 }
 
-// p99 returns that percentile of the latency, in milliseconds.
-func p99(turns bench.Turns) string {
-	took := turns.Latency(0.99).Seconds() * 1000
-	if took >= 10 {
-		return fmt.Sprintf("%.0f", took)
-	}
-	return fmt.Sprintf("%.2g", took)
-}
-
 // turn is how long a library runs in a round.
 const turn = 700 * time.Millisecond
 
@@ -43,7 +34,7 @@ func besidePeers(b *testing.B) (rows table) {
 				q := bench.SetUp{Nodes: nodes}.Start(b, callers)
 				for _, turns := range (bench.Rounds{Callers: callers, N: 7, Turn: turn}).Compare(b, q.Contestants(b)...) {
 					checkFailures(b, turns)
-					rows.add(fmt.Sprint(nodes, " | ", turns.Name()), "%.0f (%s)", turns.PerSecond(), p99(turns))
+					rows.add(fmt.Sprint(nodes, " | ", turns.Name()), "%.0f (%s)", turns.PerSecond(), millis(turns.Latency(0.99)))
 				}
 			})
 		}
