@@ -1,11 +1,11 @@
 package table
 
 import (
-	"crypto/sha1"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
@@ -21,9 +21,7 @@ type attempt struct {
 	grants     int
 }
 
-var setDigest, acquireDigest = digest(scripts.Set), digest(scripts.Acquire)
-
-func digest(script string) string { return fmt.Sprintf("%x", sha1.Sum([]byte(script))) }
+var setDigest, acquireDigest = redis.NewScript(scripts.Set).Hash(), redis.NewScript(scripts.Acquire).Hash()
 
 // noteAttempt records the command that a near server is about to execute, if it is an acquire.
 func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
