@@ -61,19 +61,26 @@ func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bo
 // awaitsFarNode reports whether an attempt has won only one near node of a quorum, so that the far one decides it.
 func (r *run) awaitsFarNode(a *attempt) bool { return r.isQuorum() && a.grants == 1 }
 
-// raceTime is how long after a race a manager may still believe in a holder elsewhere.
+// raceTime is how long a manager still assumes a holder elsewhere after a release has shown that there is none.
 const raceTime = 100 * time.Millisecond
 
-// followsRace reports whether the refusal of a first attempt has reached the manager just before a hold, at a
-// moment when no caller held the resource. The manager then assumes a holder elsewhere, so the next local
-// release wakes no waiter.
-func (r *run) followsRace(h *hold) bool {
+// suspectsHolder reports whether the manager assumes a holder elsewhere during a hold, so that its release wakes no
+// waiter. It does so when a new waiter is refused at a moment when no caller holds the resource: after a race, or by
+// a key whose release the event has lost. That lasts until the next exclusive hold has ended.
+func (r *run) suspectsHolder(h *hold) bool {
 	resource := h.caller.resource
-	return r.hasAttempt(resource, span{h.from - raceTime, h.from}, func(a *attempt) bool {
-		replied := a.at + near/2
-		isHolding := func(other *hold) bool {
-			return other.caller.resource == resource && other.from < replied && replied < other.to
+	holds := slices.DeleteFunc(r.allHolds(), func(other *hold) bool { return other.caller.resource != resource })
+	var lastRelease time.Duration
+	for _, earlier := range holds {
+		if !earlier.caller.shared && earlier.to <= h.from {
+			lastRelease = max(lastRelease, earlier.to)
 		}
-		return a.isFirst && a.grants == 0 && !slices.ContainsFunc(r.allHolds(), isHolding)
+	}
+	return r.hasAttempt(resource, span{lastRelease - raceTime, h.from}, func(a *attempt) bool {
+		// A waiter whose attempts an outage has failed is still new.
+		isNew := a.isFirst || len(r.outagesDuring(call{span: span{a.at, a.at}})) > 0
+		replied := a.at + near/2
+		isHolding := func(other *hold) bool { return other.from < replied && replied < other.to }
+		return isNew && a.grants == 0 && !slices.ContainsFunc(holds, isHolding)
 	})
 }
