@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/vote"
 )
 
 // The public API does not show single attempts. An exception whose cause is a race finds it in what the servers saw.
@@ -17,13 +18,23 @@ import (
 type attempt struct {
 	key, token string
 	at         time.Duration // when it reached the first of them
+	releasedAt time.Duration // when its release reached the last of them, or 0
 	isFirst    bool          // of its call
 	grants     int
 }
 
-var setDigest, acquireDigest = redis.NewScript(scripts.Set).Hash(), redis.NewScript(scripts.Acquire).Hash()
+func (a *attempt) owner() string {
+	_, owner, _ := strings.Cut(a.token, "@")
+	return owner
+}
 
-// noteAttempt records the command that a near server is about to execute, if it is an acquire.
+var (
+	setDigest     = redis.NewScript(scripts.Set).Hash()
+	acquireDigest = redis.NewScript(scripts.Acquire).Hash()
+	releaseDigest = redis.NewScript(scripts.Release).Hash()
+)
+
+// noteAttempt records the command that a near server is about to execute, if it is an acquire or a release.
 func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
 	var a attempt
 	switch {
@@ -31,6 +42,9 @@ func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
 		a = attempt{key: c.Args[0], token: c.Args[1], isFirst: true}
 	case c.Name == "EVALSHA" && (c.Args[0] == setDigest || c.Args[0] == acquireDigest):
 		a = attempt{key: c.Args[2], token: c.Args[3], isFirst: c.Args[0] == setDigest}
+	case c.Name == "EVALSHA" && c.Args[0] == releaseDigest:
+		r.noteRelease(c.Args[3])
+		return
 	default:
 		return
 	}
@@ -47,6 +61,14 @@ func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
 	}
 }
 
+func (r *run) noteRelease(token string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if a := r.attempts[token]; a != nil {
+		a.releasedAt = r.now()
+	}
+}
+
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
 // period and satisfies f.
 func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bool {
@@ -60,6 +82,24 @@ func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bo
 
 // awaitsFarNode reports whether an attempt has won only one near node of a quorum, so that the far one decides it.
 func (r *run) awaitsFarNode(a *attempt) bool { return r.isQuorum() && a.grants == 1 }
+
+// pausesUntil reports whether an attempt has failed after it has waited for the far node, and its caller may have
+// backed off until the end of a vacancy. Each split vote of a call doubles the pause, four times at most.
+func (r *run) pausesUntil(a *attempt, vacancy span) bool {
+	took := a.releasedAt - a.at // it includes the time to connect to that node
+	won := slices.ContainsFunc(r.allHolds(), func(h *hold) bool { return h.lock.Token() == a.token })
+	if won || !r.awaitsFarNode(a) || took < far || took > 10*far {
+		return false
+	}
+	splits := 0
+	for _, other := range r.attempts {
+		if other.key == a.key && other.owner() == a.owner() && r.awaitsFarNode(other) &&
+			vacancy.from <= other.at && other.at <= a.at {
+			splits++
+		}
+	}
+	return vacancy.to <= a.releasedAt+min(took, vote.MaxStragglerWait)<<min(splits, 4)+2*far
+}
 
 // raceTime is how long a manager still assumes a holder elsewhere after a release has shown that there is none.
 const raceTime = 100 * time.Millisecond
