@@ -1,9 +1,9 @@
 package bench
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
@@ -26,16 +26,17 @@ type Figure struct {
 func PublishedThroughput(tb testing.TB, root string, nodes, callers int) []Figure {
 	tb.Helper()
 	rows := pages.Rows(tb, root, "Servers", "Library", "1 caller")
-	return Figures(tb, rows, strconv.Itoa(nodes), 2+slices.Index(PublishedCallers, callers))
+	return Figures(tb, rows, strconv.Itoa(nodes), 2+slices.Index(PublishedCallers, callers), 0)
 }
 
-// Figures returns the first number in a column, for each row that begins with setUp and a library.
-func Figures(tb testing.TB, rows [][]string, setUp string, column int) (figures []Figure) {
+var number = regexp.MustCompile(`[0-9.]+`)
+
+// Figures returns the number with that index in a column, for each row that begins with setUp and a library.
+func Figures(tb testing.TB, rows [][]string, setUp string, column, index int) (figures []Figure) {
 	tb.Helper()
 	for _, row := range rows {
 		if row[0] == setUp {
-			text, _, _ := strings.Cut(row[column], " ")
-			value, err := strconv.ParseFloat(text, 64)
+			value, err := strconv.ParseFloat(number.FindAllString(row[column], -1)[index], 64)
 			require.NoError(tb, err)
 			figures = append(figures, Figure{row[1], value})
 		}

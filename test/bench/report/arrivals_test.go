@@ -41,6 +41,8 @@ var (
 
 func retrying(library string, delay any) string { return fmt.Sprintf("%s, %v retry", library, delay) }
 
+func loadTitle(load float64) string { return fmt.Sprintf("%.0f%% load", 100*load) }
+
 func arrivalsSection(b *testing.B) string {
 	var rows table
 	var gaveUp []string
@@ -60,7 +62,7 @@ func arrivalsSection(b *testing.B) string {
 		}
 		for _, load := range loads {
 			random := func(round int) []bench.Arrival { return bench.RandomArrivals(load, round) }
-			addColumn(fmt.Sprintf("%.0f%% load", 100*load), random, waitsCell)
+			addColumn(loadTitle(load), random, waitsCell)
 		}
 		addColumn("burst", func(int) []bench.Arrival { return bench.Burst(burstSize) }, burstCell)
 	}

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -26,6 +28,9 @@ func TestChart_Current(t *testing.T) {
 	}
 }
 
+// chartLoad is the one of the loads that the chart shows.
+const chartLoad = 0.5
+
 // A barGroup is one panel of the chart.
 type barGroup struct {
 	title, unit string
@@ -38,8 +43,20 @@ func headlineFigures(tb testing.TB) [][2]barGroup {
 	uncontended := func(title string, nodes, callers int) barGroup {
 		return barGroup{title, "lock/unlock cycles per second", bench.PublishedThroughput(tb, root, nodes, callers)}
 	}
-	rows := pages.Rows(tb, root, "Servers", "Library", "Locks per second")
-	contended := fmt.Sprintf("One server, %d contenders that retake one lock without a pause", fewContenders)
+	const medianWait, p99Wait = 0, 1 // in a cell
+	arrivals := pages.Rows(tb, root, "Servers", "Library", loadTitle(loads[0]))
+	waits := func(servers string, nodes int, statistic string, index int) barGroup {
+		return barGroup{
+			fmt.Sprintf("%s, requests that arrive at random for one lock", servers),
+			fmt.Sprintf("%s wait in ms at %s; shorter is better", statistic, loadTitle(chartLoad)),
+			bench.Figures(tb, arrivals, strconv.Itoa(nodes), 2+slices.Index(loads, chartLoad), index),
+		}
+	}
+	loop := barGroup{
+		fmt.Sprintf("One server, %d contenders that retake one lock without a pause", fewContenders),
+		"locks per second; the polling peers have their longer retry delay",
+		bench.Figures(tb, pages.Rows(tb, root, "Servers", "Library", "Locks per second"), "1", 2, 0),
+	}
 	return [][2]barGroup{
 		{
 			uncontended("One server, 1 caller", 1, 1),
@@ -49,11 +66,8 @@ func headlineFigures(tb testing.TB) [][2]barGroup {
 			uncontended("Quorum of five servers, 1 caller", bench.Nodes, 1),
 			uncontended("Quorum of five servers, 64 callers, each with its own lock", bench.Nodes, 64),
 		},
-		{
-			{contended, "locks per second", bench.Figures(tb, rows, "1", 2)},
-			{contended, fmt.Sprintf("longest wait in ms, in one run that ends after %v; shorter is better", bench.CrowdTime),
-				bench.Figures(tb, rows, "1", 4)},
-		},
+		{waits("One server", 1, "median", medianWait), waits("One server", 1, "p99", p99Wait)},
+		{loop, waits("Five servers", bench.Nodes, "p99", p99Wait)},
 	}
 }
 
@@ -69,7 +83,7 @@ func chart(tb testing.TB) string {
 		for i, group := range row {
 			group.draw(body, i*groupWidth, top)
 		}
-		top += titleHeight + len(row[0].figures)*lineHeight
+		top += titleHeight + max(len(row[0].figures), len(row[1].figures))*lineHeight
 	}
 	for _, note := range footnotes(tb) {
 		top += lineHeight
@@ -93,8 +107,9 @@ func footnotes(tb testing.TB) []string {
 		fmt.Sprintf("The servers and the callers share %s, over loopback. ", cores) +
 			"By URI, redlock opens its own connections; the client is go-redis.",
 		"AutoPipeline is an experimental mode of go-redis. Only rueidislock renews and watches its locks here.",
-		fmt.Sprintf("Contenders hold the lock for %v. redsync retries after 50 to 250ms, and bsm/redislock after %v. ",
-			bench.CrowdHold, bench.RedislockRetry) + "Each panel has its own scale.",
+		fmt.Sprintf("A request holds the lock for %v, and the load is the holds' share of the time. ", bench.ArrivalHold) +
+			fmt.Sprintf("A contender holds it for %v.", bench.CrowdHold),
+		"By default, redsync retries after 50 to 250ms. Each panel has its own scale.",
 	}
 }
 
@@ -114,7 +129,7 @@ func (g barGroup) draw(svg *strings.Builder, left, top int) {
 		}
 		fmt.Fprintf(svg, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelWidth-6, y, figure.Library)
 		fmt.Fprintf(svg, `<rect class="%s" x="%d" y="%d" width="%.0f" height="12"/>`, class, labelWidth, y-10, length)
-		fmt.Fprintf(svg, `<text x="%.0f" y="%d">%.0f</text>`+"\n", labelWidth+length+6, y, figure.Value)
+		fmt.Fprintf(svg, `<text x="%.0f" y="%d">%v</text>`+"\n", labelWidth+length+6, y, figure.Value)
 	}
 	svg.WriteString("</g>\n")
 }
