@@ -253,8 +253,11 @@ func (n *Node) DropConnections() {
 	})
 }
 
-// PauseWrites holds back writes and scripts, as CLIENT PAUSE WRITE does. It uses OnCommand.
+// PauseWrites holds back writes and scripts, as CLIENT PAUSE WRITE does. Meanwhile it replaces the
+// function of OnCommand.
 func (n *Node) PauseWrites() (unpause func()) {
+	var previous func(Command) Action
+	n.set(func() { previous = n.onCommand })
 	unpaused := make(chan struct{})
 	n.OnCommand(func(c Command) (a Action) {
 		if strings.HasPrefix(c.Name, "EVAL") || slices.Contains(writes, c.Name) {
@@ -263,7 +266,7 @@ func (n *Node) PauseWrites() (unpause func()) {
 		return a
 	})
 	return func() {
-		n.OnCommand(nil)
+		n.OnCommand(previous)
 		close(unpaused)
 	}
 }
