@@ -34,7 +34,7 @@ var (
 	releaseDigest = redis.NewScript(scripts.Release).Hash()
 )
 
-// noteAttempt records the command that a near server is about to execute, if it is an acquire or a release.
+// noteAttempt records the command that a near server is about to execute, if an exception needs it.
 func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
 	var a attempt
 	switch {
@@ -44,6 +44,9 @@ func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
 		a = attempt{key: c.Args[2], token: c.Args[3], isFirst: c.Args[0] == setDigest}
 	case c.Name == "EVALSHA" && c.Args[0] == releaseDigest:
 		r.noteRelease(c.Args[3])
+		return
+	case c.Name == "EVAL":
+		r.noteResentScript()
 		return
 	default:
 		return
@@ -67,6 +70,18 @@ func (r *run) noteRelease(token string) {
 	if a := r.attempts[token]; a != nil {
 		a.releasedAt = r.now()
 	}
+}
+
+func (r *run) noteResentScript() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.resentAt = append(r.resentAt, r.now())
+}
+
+// hasResentScript reports whether a server has been sent a script that it did not know during a period. That happens
+// after a flush or a failover, and lets a later command pass it.
+func (r *run) hasResentScript(during span) bool {
+	return slices.ContainsFunc(r.resentAt, func(at time.Duration) bool { return during.overlaps(span{at, at}) })
 }
 
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
