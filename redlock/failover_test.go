@@ -129,3 +129,32 @@ func TestFailover_StaleReads(t *testing.T) {
 		r.nodes[0].SetRole("master")
 	})
 }
+
+// A demoted master does not refuse a reader because of a writer that only its old data has.
+func TestFailover_StaleWriter(t *testing.T) {
+	t.Parallel()
+	for name, addWriter := range map[string]func(*rig){
+		"holding": func(r *rig) { r.nodes[0].Do("SET", "a", "writer") },
+		"waiting": func(r *rig) {
+			r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
+			enqueue(r, 1)[0].freeze()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+				r.connect()
+				addWriter(r)
+				_, err := r.TryLock(t.Context(), "a", asReader)
+				require.ErrorIs(t, err, redlock.ErrTaken)
+
+				r.net.Redirect("10.0.0.1:6379", r.net.Start(t, "10.0.0.9:6379"))
+				r.nodes[0].Demote()
+				lock, err := r.TryLock(t.Context(), "a", asReader)
+				r.nodes[0].SetRole("master") // for the releases of the other managers
+				require.NoError(t, err)
+				r.mustUnlock(lock)
+			})
+		})
+	}
+}

@@ -87,14 +87,14 @@ if action == 'extend' and ARGV[3] == '0' then
 elseif action == 'extend' then
   settle() -- when memory is full, a script may allocate only after a write
 elseif value and value ~= marker then
-  return action == 'repair' and 0 or {string.sub(value, 1, 1024), redis.call('PTTL', key)}
+  return action == 'repair' and 0 or replica_error(value) or {string.sub(value, 1, 1024), redis.call('PTTL', key)}
 elseif holds and action ~= 'repair' then
-  return 2
+  return replica_error(value) or 2
 elseif action == 'arrive' then
   -- A writer waits if the lock has more tickets than there are marks of readers.
   local queue = KEYS[#KEYS]
   if redis.call('ZCOUNT', queue, 0, span) > redis.call('ZCOUNT', queue, reader_score, reader_score) then
-    return {'\30queue', -1}
+    return replica_error(value) or {'\30queue', -1}
   end
 end
 

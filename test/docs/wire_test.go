@@ -46,7 +46,7 @@ func TestWire_Version(t *testing.T) {
 			t.Errorf("%s does not say that the wire version %s; also give the upgrade order in the changelog", page, version)
 		}
 	}
-	for _, released := range []string{"ef5edb9c", "65fab3e2", "1e6f51fe", "2678721f", "e033e088"} {
+	for _, released := range []string{"ef5edb9c", "65fab3e2", "1e6f51fe", "2678721f", "e033e088", "54e05cac"} {
 		if !strings.Contains(readFile(t, "CHANGELOG.md"), "`"+released+"`") {
 			t.Errorf("CHANGELOG.md does not name the released wire version %s", released)
 		}
