@@ -23,11 +23,6 @@ type attempt struct {
 	grants     int
 }
 
-func (a *attempt) owner() string {
-	_, owner, _ := strings.Cut(a.token, "@")
-	return owner
-}
-
 var (
 	setDigest     = redis.NewScript(scripts.Set).Hash()
 	acquireDigest = redis.NewScript(scripts.Acquire).Hash()
@@ -102,13 +97,13 @@ func (r *run) awaitsFarNode(a *attempt) bool { return r.isQuorum() && a.grants =
 // backed off until the end of a vacancy. Each split vote of a call doubles the pause, four times at most.
 func (r *run) pausesUntil(a *attempt, vacancy span) bool {
 	took := a.releasedAt - a.at // it includes the time to connect to that node
-	won := slices.ContainsFunc(r.allHolds(), func(h *hold) bool { return h.lock.Token() == a.token })
-	if won || !r.awaitsFarNode(a) || took < far || took > 10*far {
+	isWon := func(h *hold) bool { return h.lock.Token() == a.token }
+	if !r.awaitsFarNode(a) || took < far || took > 10*far || slices.ContainsFunc(r.allHolds(), isWon) {
 		return false
 	}
 	splits := 0
 	for _, other := range r.attempts {
-		if other.key == a.key && other.owner() == a.owner() && r.awaitsFarNode(other) &&
+		if other.key == a.key && ownerOf(other.token) == ownerOf(a.token) && r.awaitsFarNode(other) &&
 			vacancy.from <= other.at && other.at <= a.at {
 			splits++
 		}
