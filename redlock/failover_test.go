@@ -3,10 +3,13 @@ package redlock_test
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/scripts"
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -139,14 +142,21 @@ func TestFailover_StaleWriter(t *testing.T) {
 			r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
 			enqueue(r, 1)[0].freeze()
 		},
+		"about to acquire": func(r *rig) {
+			reader := r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
+			enqueue(r, 1)[0].freeze()
+			r.mustUnlock(reader)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			onBothTransports(t, 1, func(t *testing.T, r *rig) {
 				r.connect()
 				addWriter(r)
+				exists := r.nodes[0].Exists("a")
 				_, err := r.TryLock(t.Context(), "a", asReader)
 				require.ErrorIs(t, err, redlock.ErrTaken)
+				require.Equal(t, "EXISTS after a refusal", r.nodes[0].Exists("a"), exists)
 
 				r.net.Redirect("10.0.0.1:6379", r.net.Start(t, "10.0.0.9:6379"))
 				r.nodes[0].Demote()
@@ -157,4 +167,36 @@ func TestFailover_StaleWriter(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A reader leaves no entry on the new master if a proxy repeats its acquire after the demotion of the old one.
+func TestFailover_RepeatedReader(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		r.mustUnlock(r.mustLock(r.Manager, "a", asReader))
+		old, successor := r.nodes[0], r.net.Start(t, "10.0.0.9:6379")
+		acquires, repeat := make(chan fakeredis.Command, 1), make(chan struct{})
+		old.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+			if !slices.Contains(c.Args, "arrive") {
+				return fakeredis.Action{}
+			}
+			acquires <- c
+			return fakeredis.Action{Until: repeat}
+		})
+		result := make(chan error, 1)
+		go func() {
+			_, err := r.TryLock(t.Context(), "a", asReader)
+			result <- err
+		}()
+
+		old.Do(slices.Concat([]string{"EVAL", scripts.Reader}, (<-acquires).Args[1:])...)
+		require.NoError(t, old.CopyTo(successor))
+		require.Equal(t, "the value on the new master", successor.Get("a"), readersMarker)
+		r.net.Redirect("10.0.0.1:6379", successor)
+		old.Demote()
+		close(repeat)
+		require.ErrorIs(t, <-result, redlock.ErrNoQuorum)
+		faketime.Advance(4 * time.Second) // less than the TTL
+		require.Equal(t, "keys on the new master", len(successor.Keys()), 0)
+	})
 }

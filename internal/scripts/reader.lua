@@ -89,7 +89,8 @@ elseif action == 'extend' then
 elseif value and value ~= marker then
   return action == 'repair' and 0 or replica_error(value) or {string.sub(value, 1, 1024), redis.call('PTTL', key)}
 elseif holds and action ~= 'repair' then
-  return replica_error(value) or 2
+  -- A replica returns this too: its error would say that the first copy of the command has left no entry to release.
+  return 2
 elseif action == 'arrive' then
   -- A writer waits if the lock has more tickets than there are marks of readers.
   local queue = KEYS[#KEYS]
