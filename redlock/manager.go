@@ -118,7 +118,8 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 }
 
 // IsLocked reports whether resource is locked on a majority of the nodes, by anyone. It returns
-// [ErrNoQuorum] if the missing replies could change the answer.
+// [ErrNoQuorum] if the missing replies could change the answer. It only reads, so a master that has been demoted
+// can answer from its old data until the manager notices that.
 func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, err error) {
 	return m.query(ctx, "is locked", resource, func(key string) vote.Votes {
 		return m.quorum.Run(ctx, m.quorum.NewCalls, node.Exists(key), m.cfg.timeouts(m.cfg.TTL), vote.Tally.Decided).Votes()
