@@ -2,6 +2,7 @@ package table
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,44 +20,78 @@ type attempt struct {
 	key, token string
 	at         time.Duration // when it reached the first of them
 	releasedAt time.Duration // when its release reached the last of them, or 0
-	isFirst    bool          // of its call
 	grants     int
+}
+
+// A refusal is the answer of a near server, to an attempt or a survey, that a key exists.
+type refusal struct {
+	key string
+	at  time.Duration
 }
 
 var (
 	setDigest     = redis.NewScript(scripts.Set).Hash()
 	acquireDigest = redis.NewScript(scripts.Acquire).Hash()
+	readerDigest  = redis.NewScript(scripts.Reader).Hash()
+	surveyDigest  = redis.NewScript(scripts.Survey).Hash()
 	releaseDigest = redis.NewScript(scripts.Release).Hash()
 )
 
-// noteAttempt records the command that a near server is about to execute, if an exception needs it.
-func (r *run) noteAttempt(server *fakeredis.Node, c fakeredis.Command) {
-	var a attempt
-	switch {
-	case c.Name == "SET":
-		a = attempt{key: c.Args[0], token: c.Args[1], isFirst: true}
-	case c.Name == "EVALSHA" && (c.Args[0] == setDigest || c.Args[0] == acquireDigest):
-		a = attempt{key: c.Args[2], token: c.Args[3], isFirst: c.Args[0] == setDigest}
-	case c.Name == "EVALSHA" && c.Args[0] == releaseDigest:
-		r.noteRelease(c.Args[3])
-		return
-	case c.Name == "EVAL":
-		r.noteResentScript()
-		return
-	default:
-		return
+// noteCommand records what a near server is about to execute.
+func (r *run) noteCommand(server *fakeredis.Node, c fakeredis.Command) {
+	switch c.Name {
+	case "SET":
+		r.noteAttempt(server, c.Args[0], c.Args[1])
+	case "EXISTS": // the survey on a cluster
+		r.noteRefusal(server, c.Args[0])
+	case "EVALSHA":
+		count, _ := strconv.Atoi(c.Args[1])
+		r.noteScript(server, c.Args[0], c.Args[2:2+count], c.Args[2+count:])
 	}
-	a.at = r.now()
-	isFree := server.Get(a.key) == ""
+}
+
+func (r *run) noteScript(server *fakeredis.Node, digest string, keys, args []string) {
+	switch digest {
+	case setDigest, acquireDigest:
+		r.noteAttempt(server, keys[0], args[0])
+	case readerDigest:
+		isAttempt := args[0] == "acquire" || args[0] == "arrive"
+		if isAttempt && server.Get(keys[0]) != readersMarker {
+			r.noteRefusal(server, keys[0])
+		}
+	case surveyDigest:
+		for _, key := range keys {
+			r.noteRefusal(server, key)
+		}
+	case releaseDigest:
+		r.noteRelease(args[0])
+	}
+}
+
+const readersMarker = "\x1ereaders"
+
+func (r *run) noteAttempt(server *fakeredis.Node, key, token string) {
+	refused := r.noteRefusal(server, key)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.attempts[a.token] == nil {
-		r.attempts[a.token] = &a
+	if r.attempts[token] == nil {
+		r.attempts[token] = &attempt{key: key, token: token, at: r.now()}
 	}
-	if isFree {
-		r.attempts[a.token].grants++
+	if !refused {
+		r.attempts[token].grants++
 	}
+}
+
+// noteRefusal records a refusal if the server has the key, and reports whether it has.
+func (r *run) noteRefusal(server *fakeredis.Node, key string) bool {
+	if server.Get(key) == "" {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.refusals = append(r.refusals, refusal{key, r.now()})
+	return true
 }
 
 func (r *run) noteRelease(token string) {
@@ -65,18 +100,6 @@ func (r *run) noteRelease(token string) {
 	if a := r.attempts[token]; a != nil {
 		a.releasedAt = r.now()
 	}
-}
-
-func (r *run) noteResentScript() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.resentAt = append(r.resentAt, r.now())
-}
-
-// hasResentScript reports whether a server has been sent a script that it did not know during a period. That happens
-// after a flush or a failover, and lets a later command pass it.
-func (r *run) hasResentScript(during span) bool {
-	return slices.ContainsFunc(r.resentAt, func(at time.Duration) bool { return during.overlaps(span{at, at}) })
 }
 
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
@@ -94,8 +117,10 @@ func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bo
 func (r *run) awaitsFarNode(a *attempt) bool { return r.isQuorum() && a.grants == 1 }
 
 // pausesUntil reports whether an attempt has failed after it has waited for the far node, and its caller may have
-// backed off until the end of a vacancy. Each split vote of a call doubles the pause, four times at most.
+// backed off until the end of a vacancy. Each split vote of a call doubles the pause. The servers do not see which
+// call an attempt belongs to, so all those of its manager count.
 func (r *run) pausesUntil(a *attempt, vacancy span) bool {
+	const maxDoublings = 4      // as in the library
 	took := a.releasedAt - a.at // it includes the time to connect to that node
 	isWon := func(h *hold) bool { return h.lock.Token() == a.token }
 	if !r.awaitsFarNode(a) || took < far || took > 10*far || slices.ContainsFunc(r.allHolds(), isWon) {
@@ -108,29 +133,41 @@ func (r *run) pausesUntil(a *attempt, vacancy span) bool {
 			splits++
 		}
 	}
-	return vacancy.to <= a.releasedAt+min(took, vote.MaxStragglerWait)<<min(splits, 4)+2*far
+	return vacancy.to <= a.releasedAt+min(took, vote.MaxStragglerWait)<<min(splits, maxDoublings)+2*far
 }
 
-// raceTime is how long a manager still assumes a holder elsewhere after a release has shown that there is none.
-const raceTime = 100 * time.Millisecond
+// hasStrayRefusal reports whether a key has refused an attempt or a survey for a resource during a period, and no
+// caller held it when the reply arrived. It is the key of another attempt, or one whose release is late or lost.
+func (r *run) hasStrayRefusal(resource string, during span) bool {
+	holds := r.allHolds()
+	return slices.ContainsFunc(r.refusals, func(f refusal) bool {
+		replied := f.at + near/2
+		isHolder := func(h *hold) bool { return h.from < replied && replied < h.to && keyPrefix+h.lock.Resource() == f.key }
+		return during.overlaps(span{f.at, f.at}) && strings.HasPrefix(f.key, keyPrefix+resource) &&
+			!slices.ContainsFunc(holds, isHolder)
+	})
+}
 
-// suspectsHolder reports whether the manager assumes a holder elsewhere during a hold, so that its release wakes no
-// waiter. It does so when a new waiter is refused at a moment when no caller holds the resource: after a race, or by
-// a key whose release the event has lost. That lasts until the next exclusive hold has ended.
-func (r *run) suspectsHolder(h *hold) bool {
-	resource := h.caller.resource
-	holds := slices.DeleteFunc(r.allHolds(), func(other *hold) bool { return other.caller.resource != resource })
-	var lastRelease time.Duration
-	for _, earlier := range holds {
-		if !earlier.caller.shared && earlier.to <= h.from {
-			lastRelease = max(lastRelease, earlier.to)
+// causesOfPolling returns the period in which a stray refusal leaves the waiters to poll during a late handoff.
+//
+// The waiters for a permit stay behind the one that has been refused. For a lock, the manager assumes a holder
+// elsewhere, so that no release wakes a waiter until the next exclusive hold has ended.
+func (r *run) causesOfPolling(v violation) span {
+	if r.workload.roles[0].permits > 0 {
+		return span{v.vacancy.from - pollTime, v.vacancy.to}
+	}
+	const doubtTime = 100 * time.Millisecond // the assumption outlasts that release by returnTime and some round trips
+	released := r.lastHold(v.resource, func(h *hold) bool { return h.to <= v.vacancy.from })
+	previous := r.lastHold(v.resource, func(h *hold) bool { return h.to <= released.from && !h.caller.shared })
+	return span{previous.to - doubtTime, v.vacancy.to}
+}
+
+// lastHold returns the time of the last hold of a resource that satisfies f, or the zero value.
+func (r *run) lastHold(resource string, f func(*hold) bool) (last span) {
+	for _, h := range r.allHolds() {
+		if h.caller.resource == resource && h.to > last.to && f(h) {
+			last = h.span
 		}
 	}
-	return r.hasAttempt(resource, span{lastRelease - raceTime, h.from}, func(a *attempt) bool {
-		// A waiter whose attempts an outage has failed is still new.
-		isNew := a.isFirst || len(r.outagesDuring(call{span: span{a.at, a.at}})) > 0
-		replied := a.at + near/2
-		isHolding := func(other *hold) bool { return other.from < replied && replied < other.to }
-		return isNew && a.grants == 0 && !slices.ContainsFunc(holds, isHolding)
-	})
+	return last
 }

@@ -132,7 +132,7 @@ func (r *run) adopt(server *fakeredis.Node, roundTrip time.Duration) *fakeredis.
 	server.SetACL(r.aclRules...)
 	if roundTrip == near {
 		server.OnCommand(func(c fakeredis.Command) fakeredis.Action {
-			r.noteAttempt(server, c)
+			r.noteCommand(server, c)
 			return fakeredis.Action{}
 		})
 	}
