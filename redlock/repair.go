@@ -36,10 +36,11 @@ func (m *Manager) repairAfter(l *Lock, r *vote.Round) {
 	})
 }
 
-// repair sets the key on a node for the lock's remaining time, after the given round.
+// repair sets the key on a node for the lock's remaining time, after the given round. It does nothing if a loss has
+// become known since that round allowed it, which can happen before a node's late reply, or through it.
 func (m *Manager) repair(l *Lock, n *node.Node, round uint32) {
 	left := l.Remaining()
-	if left == 0 {
+	if left == 0 || !isIntact(l) {
 		return
 	}
 	ttl := l.lease.ttl // for a lock without expiry; the next renewal removes it

@@ -309,6 +309,37 @@ func TestRepair_AfterCrash(t *testing.T) {
 	})
 }
 
+// A node whose late reply shows that it has lost the key is not repaired, because that would revive a lost lock.
+func TestRepair_LateLoss(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[0].FlushAll()
+		r.mustUnlock(r.mustLock(r.newManager(redlock.Config{}), "a"))
+		r.nodes[2].Set("a", "contender", time.Minute)
+		r.nodes[0].SetDelay(300*time.Millisecond, 300*time.Millisecond) // the round waits for half of the context's time
+		require.ErrorIs(t, lock.Extend(withTimeout(t, time.Second), 0), redlock.ErrNoQuorum)
+
+		faketime.Advance(2 * time.Second)
+		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrLost)
+	})
+}
+
+// A late reply to a round that was won leads to no repair if another node has lost the key since.
+func TestRepair_LateReplyAfterLoss(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		lock := r.lockOnBareMajority()
+		r.nodes[2].SetDelay(300*time.Millisecond, 300*time.Millisecond)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		r.nodes[1].FlushAll()
+		require.ErrorIs(t, lock.Extend(withTimeout(t, 200*time.Millisecond), 0), redlock.ErrNoQuorum)
+
+		faketime.Advance(3 * time.Second)
+		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrLost)
+	})
+}
+
 // A repair that fails is repeated soon, and not only with the next renewal, however long the lock has been held.
 func TestRepair_Repeated(t *testing.T) {
 	t.Parallel()
