@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,8 +20,7 @@ import (
 type attempt struct {
 	key, token string
 	at         time.Duration // when it reached the first of them
-	releasedAt time.Duration // when its release reached the last of them, or 0
-	grants     int
+	found      []string      // the value of the key on each, or "" if it has granted the attempt
 }
 
 // A refusal is the answer of a near server, to an attempt or a survey, that a key exists.
@@ -58,6 +58,8 @@ func (r *run) noteScript(server *fakeredis.Node, digest string, keys, args []str
 		isAttempt := args[0] == "acquire" || args[0] == "arrive"
 		if isAttempt && server.Get(keys[0]) != readersMarker {
 			r.noteRefusal(server, keys[0])
+		} else if args[0] == "release" {
+			r.noteRelease(args[1])
 		}
 	case surveyDigest:
 		for _, key := range keys {
@@ -71,35 +73,41 @@ func (r *run) noteScript(server *fakeredis.Node, digest string, keys, args []str
 const readersMarker = "\x1ereaders"
 
 func (r *run) noteAttempt(server *fakeredis.Node, key, token string) {
-	refused := r.noteRefusal(server, key)
+	value := r.noteRefusal(server, key)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.attempts[token] == nil {
 		r.attempts[token] = &attempt{key: key, token: token, at: r.now()}
 	}
-	if !refused {
-		r.attempts[token].grants++
-	}
+	r.attempts[token].found = append(r.attempts[token].found, value)
 }
 
-// noteRefusal records a refusal if the server has the key, and reports whether it has.
-func (r *run) noteRefusal(server *fakeredis.Node, key string) bool {
-	if server.Get(key) == "" {
-		return false
+// noteRefusal records a refusal if the server has the key, and returns its value.
+func (r *run) noteRefusal(server *fakeredis.Node, key string) (value string) {
+	if value = server.Get(key); value != "" {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.refusals = append(r.refusals, refusal{key, r.now()})
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.refusals = append(r.refusals, refusal{key, r.now()})
-	return true
+	return value
 }
 
 func (r *run) noteRelease(token string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if a := r.attempts[token]; a != nil {
-		a.releasedAt = r.now()
+	r.releases[token] = span{cmp.Or(r.releases[token].from, r.now()), r.now()}
+}
+
+// repeatsRecentRelease reports whether Close has repeated a release until it gave up, and that release began so
+// recently that an earlier request for its token can still be blocked in a client.
+func (r *run) repeatsRecentRelease() bool {
+	for _, sent := range r.releases {
+		if sent.from > r.measured.to-readTimeout && sent.to > r.measured.to+time.Second {
+			return true
+		}
 	}
+	return false
 }
 
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
@@ -113,27 +121,38 @@ func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bo
 	return false
 }
 
+// isSplit reports whether the near nodes of a quorum have not agreed on an attempt.
+func (r *run) isSplit(a *attempt) bool {
+	return r.isQuorum() && (len(a.found) == 1 || a.found[0] != a.found[1])
+}
+
 // awaitsFarNode reports whether an attempt has won only one near node of a quorum, so that the far one decides it.
-func (r *run) awaitsFarNode(a *attempt) bool { return r.isQuorum() && a.grants == 1 }
+func (r *run) awaitsFarNode(a *attempt) bool { return r.isSplit(a) && slices.Contains(a.found, "") }
+
+// longestPause returns how long a caller may pause after the split votes of a period, if the last has taken roundTrip.
+// Each doubles the pause, however quick it was. The servers do not see which call an attempt belongs to, so all those
+// of the manager count.
+func (r *run) longestPause(key, owner string, during span, roundTrip time.Duration) time.Duration {
+	const maxDoublings = 4 // as in the library
+	splits := 0
+	for _, a := range r.attempts {
+		if a.key == key && ownerOf(a.token) == owner && during.overlaps(span{a.at, a.at}) && r.isSplit(a) {
+			splits++
+		}
+	}
+	return min(roundTrip, vote.MaxStragglerWait) << min(splits, maxDoublings)
+}
 
 // pausesUntil reports whether an attempt has failed after it has waited for the far node, and its caller may have
-// backed off until the end of a vacancy. Each split vote of a call doubles the pause. The servers do not see which
-// call an attempt belongs to, so all those of its manager count.
+// backed off until the end of a vacancy.
 func (r *run) pausesUntil(a *attempt, vacancy span) bool {
-	const maxDoublings = 4      // as in the library
-	took := a.releasedAt - a.at // it includes the time to connect to that node
+	releasedAt := r.releases[a.token].to
+	took := releasedAt - a.at // it includes the time to connect to that node
 	isWon := func(h *hold) bool { return h.lock.Token() == a.token }
 	if !r.awaitsFarNode(a) || took < far || took > 10*far || slices.ContainsFunc(r.allHolds(), isWon) {
 		return false
 	}
-	splits := 0
-	for _, other := range r.attempts {
-		if other.key == a.key && ownerOf(other.token) == ownerOf(a.token) && r.awaitsFarNode(other) &&
-			vacancy.from <= other.at && other.at <= a.at {
-			splits++
-		}
-	}
-	return vacancy.to <= a.releasedAt+min(took, vote.MaxStragglerWait)<<min(splits, maxDoublings)+2*far
+	return vacancy.to <= releasedAt+r.longestPause(a.key, ownerOf(a.token), span{vacancy.from, a.at}, took)+2*far
 }
 
 // hasStrayRefusal reports whether a key has refused an attempt or a survey for a resource during a period, and no

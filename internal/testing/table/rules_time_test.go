@@ -196,7 +196,9 @@ func checkFailures(r *run) (found []violation) {
 			}
 			for _, outage := range r.outagesFor(c.caller) {
 				if late := phase.within(outage).to - r.failureDue(c.caller, phase, outage); late > 0 {
-					found = append(found, phase.violated(fmt.Sprint("ended ", late, " too late")))
+					v := phase.violated(fmt.Sprint("ended ", late, " too late"))
+					v.delay = late
+					found = append(found, v)
 				}
 			}
 		}
