@@ -2,6 +2,7 @@ package table
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/vote"
+	"github.com/redlock-go/redlock/redlock"
 )
 
 // The public API does not show single attempts. An exception whose cause is a race finds it in what the servers saw.
@@ -34,6 +36,7 @@ var (
 	acquireDigest = redis.NewScript(scripts.Acquire).Hash()
 	readerDigest  = redis.NewScript(scripts.Reader).Hash()
 	surveyDigest  = redis.NewScript(scripts.Survey).Hash()
+	repairDigest  = redis.NewScript(scripts.Repair).Hash()
 	releaseDigest = redis.NewScript(scripts.Release).Hash()
 )
 
@@ -97,6 +100,34 @@ func (r *run) noteRelease(token string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.releases[token] = span{cmp.Or(r.releases[token].from, r.now()), r.now()}
+}
+
+// A repair is that of one lock on one server.
+type repair struct {
+	server     *fakeredis.Node
+	key, token string
+}
+
+// noteRepair records whether the key of another attempt blocks a repair that any server is about to execute.
+func (r *run) noteRepair(server *fakeredis.Node, c fakeredis.Command) {
+	if c.Name != "EVALSHA" || c.Args[0] != repairDigest {
+		return
+	}
+	key, token := c.Args[2], c.Args[3]
+	value := server.Get(key)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.blocked[repair{server, key, token}] = value != "" && value != token
+}
+
+// lacksRepair reports whether a hold of a resource has been lost, and its last repair on some server was blocked.
+func (r *run) lacksRepair(resource string) bool {
+	return slices.ContainsFunc(r.allHolds(), func(h *hold) bool {
+		isBlocked := func(server *fakeredis.Node) bool {
+			return r.blocked[repair{server, keyPrefix + h.lock.Resource(), h.lock.Token()}]
+		}
+		return h.caller.resource == resource && errors.Is(h.err, redlock.ErrLost) && slices.ContainsFunc(r.servers, isBlocked)
+	})
 }
 
 // repeatsRecentRelease reports whether Close has repeated a release until it gave up, and that release began so

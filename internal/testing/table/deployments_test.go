@@ -130,12 +130,13 @@ func (r *run) startServer(roundTrip time.Duration) *fakeredis.Node {
 func (r *run) adopt(server *fakeredis.Node, roundTrip time.Duration) *fakeredis.Node {
 	server.SetDelay(roundTrip/2, roundTrip/2)
 	server.SetACL(r.aclRules...)
-	if roundTrip == near {
-		server.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+	server.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+		if roundTrip == near {
 			r.noteCommand(server, c)
-			return fakeredis.Action{}
-		})
-	}
+		}
+		r.noteRepair(server, c)
+		return fakeredis.Action{}
+	})
 	r.servers = append(r.servers, server)
 	return server
 }
