@@ -160,6 +160,20 @@ func (r *run) isSplit(a *attempt) bool {
 // awaitsFarNode reports whether an attempt has won only one near node of a quorum, so that the far one decides it.
 func (r *run) awaitsFarNode(a *attempt) bool { return r.isSplit(a) && slices.Contains(a.found, "") }
 
+func (r *run) hasWon(token string) bool {
+	return slices.ContainsFunc(r.allHolds(), func(h *hold) bool { return h.lock.Token() == token })
+}
+
+// meetsSplitVote reports whether a call has been refused by the key of an attempt that has then lost at the far node.
+// While a near node is missing, a release that reaches the far one late is enough for that.
+func (r *run) meetsSplitVote(c call) bool {
+	isLoser := func(token string) bool {
+		other := r.attempts[token]
+		return other != nil && len(other.found) == 1 && r.awaitsFarNode(other) && !r.hasWon(token)
+	}
+	return r.hasAttempt(c.caller.resource, c.span, func(a *attempt) bool { return slices.ContainsFunc(a.found, isLoser) })
+}
+
 // longestPause returns how long a caller may pause after the split votes of a period, if the last has taken roundTrip.
 // Each doubles the pause, however quick it was. The servers do not see which call an attempt belongs to, so all those
 // of the manager count.
@@ -179,8 +193,7 @@ func (r *run) longestPause(key, owner string, during span, roundTrip time.Durati
 func (r *run) pausesUntil(a *attempt, vacancy span) bool {
 	releasedAt := r.releases[a.token].to
 	took := releasedAt - a.at // it includes the time to connect to that node
-	isWon := func(h *hold) bool { return h.lock.Token() == a.token }
-	if !r.awaitsFarNode(a) || took < far || took > 10*far || slices.ContainsFunc(r.allHolds(), isWon) {
+	if !r.awaitsFarNode(a) || took < far || took > 10*far || r.hasWon(a.token) {
 		return false
 	}
 	return vacancy.to <= releasedAt+r.longestPause(a.key, ownerOf(a.token), span{vacancy.from, a.at}, took)+2*far
