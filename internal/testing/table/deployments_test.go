@@ -131,10 +131,7 @@ func (r *run) adopt(server *fakeredis.Node, roundTrip time.Duration) *fakeredis.
 	server.SetDelay(roundTrip/2, roundTrip/2)
 	server.SetACL(r.aclRules...)
 	server.OnCommand(func(c fakeredis.Command) fakeredis.Action {
-		if roundTrip == near {
-			r.noteCommand(server, c)
-		}
-		r.noteRepair(server, c)
+		r.noteCommand(server, roundTrip, c)
 		return fakeredis.Action{}
 	})
 	r.servers = append(r.servers, server)
