@@ -66,6 +66,8 @@ func (r *run) noteCommand(server *fakeredis.Node, roundTrip time.Duration, c fak
 		r.noteRelease(args[0])
 	case repairDigest:
 		r.noteRepair(server, keys[0], args[0])
+	case "HELLO":
+		r.noteConnection()
 	}
 }
 
@@ -112,4 +114,10 @@ func (r *run) noteRepair(server *fakeredis.Node, key, token string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.blocked[repair{server, key, token}] = value != "" && value != token
+}
+
+func (r *run) noteConnection() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.connections = append(r.connections, r.now())
 }

@@ -84,6 +84,11 @@ func (r *run) repeatsRecentRelease() bool {
 	return false
 }
 
+// hasConnected reports whether a connection to a near server has been opened during a period.
+func (r *run) hasConnected(during span) bool {
+	return slices.ContainsFunc(r.connections, func(at time.Duration) bool { return during.overlaps(span{at, at}) })
+}
+
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
 // period and satisfies f.
 func (r *run) hasAttempt(resource string, during span, f func(*attempt) bool) bool {
