@@ -67,7 +67,9 @@ func (r *run) noteCommand(server *fakeredis.Node, roundTrip time.Duration, c fak
 	case repairDigest:
 		r.noteRepair(server, keys[0], args[0])
 	case "HELLO":
-		r.noteConnection()
+		r.noteTime(&r.connections)
+	case "PEXPIRE": // outside a script, only the probe of a pool
+		r.noteTime(&r.probes)
 	}
 }
 
@@ -116,8 +118,8 @@ func (r *run) noteRepair(server *fakeredis.Node, key, token string) {
 	r.blocked[repair{server, key, token}] = value != "" && value != token
 }
 
-func (r *run) noteConnection() {
+func (r *run) noteTime(times *[]time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.connections = append(r.connections, r.now())
+	*times = append(*times, r.now())
 }

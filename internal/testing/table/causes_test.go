@@ -84,9 +84,9 @@ func (r *run) repeatsRecentRelease() bool {
 	return false
 }
 
-// hasConnected reports whether a connection to a near server has been opened during a period.
-func (r *run) hasConnected(during span) bool {
-	return slices.ContainsFunc(r.connections, func(at time.Duration) bool { return during.overlaps(span{at, at}) })
+// containsAny reports whether one of the times is in s.
+func (s span) containsAny(times []time.Duration) bool {
+	return slices.ContainsFunc(times, func(at time.Duration) bool { return s.overlaps(span{at, at}) })
 }
 
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a
