@@ -144,7 +144,8 @@ func (r *run) pausesUntil(a *attempt, vacancy span) bool {
 	if !r.awaitsFarNode(a) || took < far || took > 10*far || r.hasWon(a.token) {
 		return false
 	}
-	return vacancy.to <= releasedAt+r.longestPause(a.key, ownerOf(a.token), span{vacancy.from, a.at}, took)+2*far
+	races := span{min(vacancy.from, a.at), a.at}
+	return vacancy.to <= releasedAt+r.longestPause(a.key, ownerOf(a.token), races, took)+2*far
 }
 
 // hasStrayRefusal reports whether a key has refused an attempt or a survey for a resource during a period, and no
