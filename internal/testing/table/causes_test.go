@@ -148,16 +148,19 @@ func (r *run) pausesUntil(a *attempt, vacancy span) bool {
 	return vacancy.to <= releasedAt+r.longestPause(a.key, ownerOf(a.token), races, took)+2*far
 }
 
-// hasStrayRefusal reports whether a key has refused an attempt or a survey for a resource during a period, and no
+// countStrayRefusals returns how often a key has refused an attempt or a survey for a resource during a period, and no
 // caller held it when the reply arrived. It is the key of another attempt, or one whose release is late or lost.
-func (r *run) hasStrayRefusal(resource string, during span) bool {
+func (r *run) countStrayRefusals(resource string, during span) (n int) {
 	holds := r.allHolds()
-	return slices.ContainsFunc(r.refusals, func(f refusal) bool {
+	for _, f := range r.refusals {
 		replied := f.at + near/2
 		isHolder := func(h *hold) bool { return h.from < replied && replied < h.to && keyPrefix+h.lock.Resource() == f.key }
-		return during.overlaps(span{f.at, f.at}) && strings.HasPrefix(f.key, keyPrefix+resource) &&
-			!slices.ContainsFunc(holds, isHolder)
-	})
+		if during.overlaps(span{f.at, f.at}) && strings.HasPrefix(f.key, keyPrefix+resource) &&
+			!slices.ContainsFunc(holds, isHolder) {
+			n++
+		}
+	}
+	return n
 }
 
 // causesOfPolling returns the period in which a stray refusal leaves the waiters to poll during a late handoff.
