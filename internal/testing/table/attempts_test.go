@@ -2,6 +2,7 @@ package table
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -27,7 +28,7 @@ type refusal struct {
 	at  time.Duration
 }
 
-// A repair is that of one lock on one server.
+// A repair identifies the repairs of one lock on one server.
 type repair struct {
 	server     *fakeredis.Node
 	key, token string
@@ -110,12 +111,17 @@ func (r *run) noteRelease(token string) {
 	r.releases[token] = span{cmp.Or(r.releases[token].from, r.now()), r.now()}
 }
 
-// noteRepair records whether the key of another attempt blocks a repair.
+// noteRepair records the other attempt whose key blocks a repair, or that none does.
 func (r *run) noteRepair(server *fakeredis.Node, key, token string) {
 	value := server.Get(key)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.blocked[repair{server, key, token}] = value != "" && value != token
+	switch id := (repair{server, key, token}); {
+	case value == "" || value == token:
+		delete(r.blockers, id)
+	case !slices.Contains(r.blockers[id], value):
+		r.blockers[id] = append(r.blockers[id], value)
+	}
 }
 
 func (r *run) noteTime(times *[]time.Duration) {

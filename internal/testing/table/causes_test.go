@@ -63,11 +63,13 @@ func (r *run) hasContender(c *caller) bool {
 	return slices.ContainsFunc(r.callers, func(other *caller) bool { return other != c && other.resource == c.resource })
 }
 
-// lacksRepair reports whether a hold of a resource has been lost, and its last repair on some server was blocked.
+// lacksRepair reports whether a hold of a resource has been lost, and several attempts in a row have blocked its
+// repair on some server. A key that is never released, or a repair that is not retried, does not count.
 func (r *run) lacksRepair(resource string) bool {
+	const minBlockers = 3
 	return slices.ContainsFunc(r.allHolds(), func(h *hold) bool {
 		isBlocked := func(server *fakeredis.Node) bool {
-			return r.blocked[repair{server, keyPrefix + h.lock.Resource(), h.lock.Token()}]
+			return len(r.blockers[repair{server, keyPrefix + h.lock.Resource(), h.lock.Token()}]) >= minBlockers
 		}
 		return h.caller.resource == resource && errors.Is(h.err, redlock.ErrLost) && slices.ContainsFunc(r.servers, isBlocked)
 	})
