@@ -24,8 +24,8 @@ type attempt struct {
 
 // A refusal is the answer of a near server, to an attempt or a survey, that a key exists.
 type refusal struct {
-	key string
-	at  time.Duration
+	key, value string
+	at         time.Duration
 }
 
 // A repair identifies the repairs of one lock on one server.
@@ -100,7 +100,7 @@ func (r *run) noteRefusal(server *fakeredis.Node, key string) (value string) {
 	if value = server.Get(key); value != "" {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.refusals = append(r.refusals, refusal{key, r.now()})
+		r.refusals = append(r.refusals, refusal{key, value, r.now()})
 	}
 	return value
 }

@@ -150,19 +150,21 @@ func (r *run) pausesUntil(a *attempt, vacancy span) bool {
 	return vacancy.to <= releasedAt+r.longestPause(a.key, ownerOf(a.token), races, took)+2*far
 }
 
-// countStrayRefusals returns how often a key has refused an attempt or a survey for a resource during a period, and no
-// caller held it when the reply arrived. It is the key of another attempt, or one whose release is late or lost.
-func (r *run) countStrayRefusals(resource string, during span) (n int) {
+// countStrayKeys returns how many different tokens have refused an attempt or a survey for a resource during a period,
+// although no caller held the key when the reply arrived. Each is that of another attempt, or of a lock whose release
+// is late or lost.
+func (r *run) countStrayKeys(resource string, during span) int {
 	holds := r.allHolds()
+	stray := make(map[string]bool)
 	for _, f := range r.refusals {
 		replied := f.at + near/2
 		isHolder := func(h *hold) bool { return h.from < replied && replied < h.to && keyPrefix+h.lock.Resource() == f.key }
 		if during.overlaps(span{f.at, f.at}) && strings.HasPrefix(f.key, keyPrefix+resource) &&
 			!slices.ContainsFunc(holds, isHolder) {
-			n++
+			stray[f.value] = true
 		}
 	}
-	return n
+	return len(stray)
 }
 
 // causesOfPolling returns the period in which a stray refusal leaves the waiters to poll during a late handoff.
