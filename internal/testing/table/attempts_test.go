@@ -13,7 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 )
 
-// The public API does not show single attempts, so a run records what the servers see of them.
+// The public API shows neither single attempts nor connections, so a run records what the servers see of them.
 
 // An attempt is one try to acquire an exclusive lock or a permit, as the near servers have seen it.
 type attempt struct {
@@ -68,13 +68,14 @@ func (r *run) noteCommand(server *fakeredis.Node, roundTrip time.Duration, c fak
 	case repairDigest:
 		r.noteRepair(server, keys[0], args[0])
 	case "HELLO":
-		r.noteTime(&r.connections)
+		r.noteTime(&r.connectedAt)
 	case "PEXPIRE": // outside a script, only the probe of a pool
-		r.noteTime(&r.probes)
+		r.noteTime(&r.probedAt)
 	}
 }
 
 // splitCommand returns the name of a command or the digest of its script, its keys, and the other arguments.
+// The first argument of a plain command counts as its key.
 func splitCommand(c fakeredis.Command) (name string, keys, args []string) {
 	if c.Name == "EVALSHA" {
 		count, _ := strconv.Atoi(c.Args[1])

@@ -12,7 +12,8 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// An exception must hold for every seed and for nothing else. These functions find its cause in the record of a run.
+// An exception must recognize its cause with every seed, and excuse nothing else. These functions find the causes in
+// the record of a run.
 
 // followsFailure reports whether an outage has failed an earlier call for the same resource, and has ended
 // so recently that the managers may not have recovered from it yet.
@@ -84,11 +85,6 @@ func (r *run) repeatsRecentRelease() bool {
 		}
 	}
 	return false
-}
-
-// containsAny reports whether one of the times is in s.
-func (s span) containsAny(times []time.Duration) bool {
-	return slices.ContainsFunc(times, func(at time.Duration) bool { return s.overlaps(span{at, at}) })
 }
 
 // hasAttempt reports whether an attempt for a resource, or for one of its permits or members, has begun during a

@@ -10,7 +10,8 @@
 //	events_test.go       what happens to the servers
 //	usages_test.go       how long the jobs are, and the deadlines and timeouts
 //	rules_test.go        what must hold, during the event and after it; rules_time_test.go has those about time
-//	exceptions_test.go   the limits that the manual states; causes_test.go finds them in what attempts_test.go records
+//	exceptions_test.go   the limits that the manual states. causes_test.go finds their causes in the commands
+//	                     that attempts_test.go records
 //
 // Each file on the left begins with a list, and a new case is one more entry in it.
 //
