@@ -159,6 +159,9 @@ var clusterEvents = map[string]func(c *clusterRig){
 		faketime.Advance(5 * time.Second) // a renewal makes even the idle manager follow the slot
 		c.Migrate(slotTag, c.home).Finish()
 		c.RemoveShard(added)
+		if c.kind.client {
+			limitSlotMaps(added, 3)
+		}
 	},
 	"reset": func(c *clusterRig) { c.home.Master().KillClients() },
 	"silent-drop": func(c *clusterRig) {
@@ -171,6 +174,20 @@ var clusterEvents = map[string]func(c *clusterRig){
 		faketime.Advance(outage)
 		unpause()
 	},
+}
+
+// limitSlotMaps makes the members of a removed shard refuse to send their empty slot map after n times. The
+// application's client asks a member at random, so nothing else limits how often in a row it gets that map.
+func limitSlotMaps(removed *fakeredis.Shard, n int32) {
+	var sent atomic.Int32
+	refuseLater := func(c fakeredis.Command) (a fakeredis.Action) {
+		if c.Name == "CLUSTER" && c.Args[0] == "slots" && sent.Add(1) > n {
+			a.Reply = "-ERR no slot map\r\n"
+		}
+		return a
+	}
+	removed.Master().OnCommand(refuseLater)
+	removed.Replica().OnCommand(refuseLater)
 }
 
 // electReplica replaces a master that has stopped replying, in the steps of a real failover.
