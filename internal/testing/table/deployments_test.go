@@ -130,10 +130,6 @@ func (r *run) startServer(roundTrip time.Duration) *fakeredis.Node {
 func (r *run) adopt(server *fakeredis.Node, roundTrip time.Duration) *fakeredis.Node {
 	server.SetDelay(roundTrip/2, roundTrip/2)
 	server.SetACL(r.aclRules...)
-	server.OnCommand(func(c fakeredis.Command) fakeredis.Action {
-		r.noteCommand(server, roundTrip, c)
-		return fakeredis.Action{}
-	})
 	r.servers = append(r.servers, server)
 	return server
 }

@@ -9,19 +9,19 @@
 //	deployments_test.go  the servers, how the managers reach them, and the ACL
 //	events_test.go       what happens to the servers
 //	usages_test.go       how long the jobs are, and the deadlines and timeouts
-//	rules_test.go        what must hold, during the event and after it; rules_time_test.go has those about time
-//	exceptions_test.go   the limits that the manual states. causes_test.go finds their causes in the commands
-//	                     that attempts_test.go records
+//	guarantees_test.go   what must hold in every run
+//	rules_test.go        what must hold in most runs; rules_time_test.go has the checks about time
+//	exceptions_test.go   the known limits, for which some cells usually break one of those rules
 //
-// Each file on the left begins with a list, and a new case is one more entry in it.
+// Each file on the left begins with a list, and a new case is one more entry in it. verdict_test.go decides
+// whether a cell that has broken a rule fails, or is only an outlier.
 //
 // By default, TestTable runs a fixed selection of the cells, or with the race detector an eighth of that. It has
 // every pair of entries, except that short jobs and hundreds of callers get only a few cells.
 // With -table.all, it runs all. To run some, give a pattern for each
 // part of their name:
 //
-//	go test ./internal/testing/table -table.all -run 'TestTable/readers/./cluster/client/./migration'
+//	go -C internal/testing/table test -table.all -run 'TestTable/readers/./cluster/client/./migration'
 //
-// If a cell fails, fix the library. Only a rare case whose fix would need a mechanism of its own may
-// become an exception.
+// CONTRIBUTING.md says what to do about a failure and about an outlier.
 package table

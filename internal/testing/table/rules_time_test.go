@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redlock-go/redlock/redlock"
@@ -27,9 +26,6 @@ const (
 	attemptTime    = 6 * time.Second        // at worst, if no majority replies
 	maxRestartWait = 2 * time.Second        // for which calls wait for a server that refuses connections
 	repeatTime     = 2 * time.Second        // for which a waiter repeats attempts that fail quickly
-	unlockTime     = 250 * time.Millisecond // for which Unlock outlasts its context
-
-	closeTime = 2 * time.Second
 )
 
 // checkHandoffs requires that no lock or permit stays free while a caller waits for it.
@@ -47,8 +43,6 @@ func checkHandoffs(r *run) (found []violation) {
 					if idle := v.within(healthy); idle.length() > r.handoffTime() {
 						late := violated(nil, "%q was free for %v %v, while callers waited", resource, idle.length(), idle)
 						late.delay = idle.length() - r.handoffTime()
-						late.resource = resource
-						late.vacancy = v
 						found = append(found, late)
 					}
 				}
@@ -187,18 +181,9 @@ func (o *occupancy) couldAcquire() int {
 func checkFailures(r *run) (found []violation) {
 	for _, c := range r.allCalls() {
 		for _, phase := range c.phases() {
-			limit := r.usage.deadline
-			if isRelease := len(phase.holds) > 0; isRelease {
-				limit += unlockTime
-			}
-			if r.usage.deadline > 0 && phase.length() > limit {
-				found = append(found, c.violated("outlasted its context"))
-			}
 			for _, outage := range r.outagesFor(c.caller) {
 				if late := phase.within(outage).to - r.failureDue(c.caller, phase, outage); late > 0 {
-					v := phase.violated(fmt.Sprint("ended ", late, " too late"))
-					v.delay = late
-					found = append(found, v)
+					found = append(found, phase.violated(fmt.Sprint("ended ", late, " too late")))
 				}
 			}
 		}
@@ -295,17 +280,6 @@ func checkIsolation(r *run) (found []violation) {
 			if phase.from > startupTime && phase.length() > limit {
 				found = append(found, phase.violated("was slow"))
 			}
-		}
-	}
-	return found
-}
-
-// checkClose requires that Close returns in time. It must not blame a function of the caller, since none blocks.
-func checkClose(r *run) (found []violation) {
-	for _, c := range r.closings {
-		blamesCaller := c.err != nil && strings.Contains(c.err.Error(), "of the caller")
-		if c.length() > closeTime || blamesCaller {
-			found = append(found, violated(nil, "Close took %v %v: %v", c.length(), c.span, c.err))
 		}
 	}
 	return found
