@@ -38,14 +38,10 @@ jobs:
         if: ${{ !cancelled() }}
       - run: make fuzz
         if: ${{ !cancelled() }}
-      - run: make simulate
-        if: ${{ !cancelled() }}
       - run: make cross
         if: ${{ !cancelled() }}
       # The servers run in Docker, which macOS runners lack. Ubuntu's have it, and PostgreSQL.
       - run: make ubuntu
         if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make test-all
-        if: ${{ !cancelled() && runner.os == 'Linux' }}
-      - run: make -k newest
         if: ${{ !cancelled() && runner.os == 'Linux' }}

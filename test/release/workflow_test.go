@@ -11,27 +11,43 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// Each step of the workflow is a target that the Makefile has, or an action that is pinned to a commit.
-func TestWorkflow_Steps(t *testing.T) {
-	t.Parallel()
-	workflow, err := os.ReadFile(filepath.Join(root, ".github/workflows/ci.yml"))
+// workflowTargets returns the make targets of a workflow. Its other steps must be actions that are pinned to a commit.
+func workflowTargets(t *testing.T, name string) (targets []string) {
+	t.Helper()
+	workflow, err := os.ReadFile(filepath.Join(root, ".github/workflows", name))
 	require.NoError(t, err)
 	pinned := regexp.MustCompile(`^[\w-]+/[\w-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+$`)
-	var targets []string
 	for _, step := range regexp.MustCompile(`(?m)^ +- (?:uses|run): (.*)$`).FindAllStringSubmatch(string(workflow), -1) {
 		if args, isMake := strings.CutPrefix(step[1], "make "); isMake {
 			targets = append(targets, strings.Fields(args)...)
 		} else if !pinned.MatchString(step[1]) {
-			t.Errorf("the step %q is neither a make target nor an action that is pinned to a commit", step[1])
+			t.Fatalf("%s: the step %q is neither a make target nor an action that is pinned to a commit", name, step[1])
 		}
 	}
-	if len(targets) == 0 {
-		t.Fatal("the workflow runs no make target")
+	return targets
+}
+
+// Each step of a workflow is a target that the Makefile has, or an action that is pinned to a commit.
+func TestWorkflow_Steps(t *testing.T) {
+	t.Parallel()
+	for name, onServers := range map[string]string{"ci.yml": "test-all", "scheduled.yml": "newest"} {
+		targets := workflowTargets(t, name)
+		if i := slices.Index(targets, "ubuntu"); i < 0 || i > slices.Index(targets, onServers) {
+			t.Fatalf("%s: targets = %q, want ubuntu before %s, which needs its set-up", name, targets, onServers)
+		}
+		shell{t: t, dir: root}.run("make", append([]string{"-n"}, targets...)...)
 	}
-	if i := slices.Index(targets, "ubuntu"); i < 0 || i > slices.Index(targets, "test-all") {
-		t.Errorf("targets = %q, want ubuntu before test-all, which needs Redis and user namespaces", targets)
+}
+
+// Random seeds and new releases of dependencies can fail the scheduled workflow, but no pull request.
+func TestWorkflow_Scheduled(t *testing.T) {
+	t.Parallel()
+	ci, scheduled := workflowTargets(t, "ci.yml"), workflowTargets(t, "scheduled.yml")
+	for _, target := range []string{"simulate", "newest"} {
+		if slices.Contains(ci, target) || !slices.Contains(scheduled, target) {
+			t.Errorf("ci.yml runs %q and scheduled.yml %q, want %s only in the second", ci, scheduled, target)
+		}
 	}
-	shell{t: t, dir: root}.run("make", append([]string{"-n"}, targets...)...)
 }
 
 // make fuzz runs each target in its own directory. It fails if one fails, or if there is none.
