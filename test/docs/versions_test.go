@@ -7,14 +7,15 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/pages"
 )
 
-// The manual names the version of Go that go.mod requires and that the workflow tests.
+// The manual names the version of Go that go.mod requires and that the workflows test.
 func TestVersions_Go(t *testing.T) {
 	t.Parallel()
 	version := testedVersions(t, "Go")
 	for file, line := range map[string]string{
-		"README.md":                "With Go " + version + " ",
-		"go.mod":                   "\ngo " + version + ".",
-		".github/workflows/ci.yml": `go-version: "` + version + `"`,
+		"README.md":                       "With Go " + version + " ",
+		"go.mod":                          "\ngo " + version + ".",
+		".github/workflows/ci.yml":        `go-version: "` + version + `"`,
+		".github/workflows/scheduled.yml": `go-version: "` + version + `"`,
 	} {
 		if !strings.Contains(readFile(t, file), line) {
 			t.Errorf("%s lacks %q", file, line)
