@@ -9,11 +9,11 @@
 //	deployments_test.go  the servers, how the managers reach them, and the ACL
 //	events_test.go       what happens to the servers
 //	usages_test.go       how long the jobs are, and the deadlines and timeouts
-//	guarantees_test.go   what must hold in every run
+//	guarantees_test.go   what must hold in every run, and the three set-ups that are only best effort
 //	rules_test.go        what must hold in most runs; rules_time_test.go has the checks about time
 //	exceptions_test.go   the known limits, for which some cells usually break one of those rules
 //
-// Each file on the left begins with a list, and a new case is one more entry in it. verdict_test.go decides
+// Each of these files begins with a list, and a new case is one more entry in it. verdict_test.go decides
 // whether a cell that has broken a rule fails, or is only an outlier.
 //
 // By default, TestTable runs a fixed selection of the cells, or with the race detector an eighth of that. It has

@@ -10,19 +10,21 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// guarantees hold in every run, and have no exceptions.
+// guarantees hold in every run, in each set-up for which the manual promises them. No exception excuses a violation.
 var guarantees = []rule{
 	{exclusion, checkExclusion},
+	{"a semaphore has no more than its permits", checkPermits},
 	{survival, checkSurvival},
 	{"errors are of an expected kind", checkErrorKinds},
 	{"a call ends with its context", checkDeadlines},
 	{"Close takes two seconds at most", checkClose},
-	{"Close leaves no goroutine or connection", checkLeaks},
+	{noLeaks, checkLeaks},
 }
 
 const (
 	exclusion = "exclusion"
 	survival  = "a renewed lock survives"
+	noLeaks   = "Close leaves no goroutine or connection"
 )
 
 const (
@@ -39,8 +41,8 @@ func (r *run) isBestEffort(guarantee string, v violation) bool {
 	switch r.event.name {
 	case "rolling-restart": // without the restart guard, a node can restart before the previous one is repaired
 		return r.isQuorum()
-	case "writable-demotion": // a pooled connection to the replica can go unnoticed
-		return r.access.name == "client"
+	case "writable-demotion": // a pooled connection to the replica can go unnoticed, unless a failover client closes it
+		return r.access.name == "client" && r.deployment.name != "sentinel"
 	case "hang-failover": // the client can wait for the silent master for half of the default TTL
 		return r.access.name == "client" && r.deployment.has(slots) && v.caller.ttl == 0
 	}
@@ -60,7 +62,7 @@ func checkExclusion(r *run) (found []violation) {
 			found = append(found, violated(o.second.caller, "%s and went on extending", about))
 		}
 	}
-	return slices.Concat(found, checkPermits(r), checkJobRuns(r))
+	return append(found, checkJobRuns(r)...)
 }
 
 // checkPermits requires that a semaphore uses no more locks than it has permits. Each of those has one holder.
@@ -153,18 +155,22 @@ func checkErrorKinds(r *run) (found []violation) {
 	return found
 }
 
-// checkDeadlines requires that no acquisition outlasts its context, and a release only by unlockTime.
+// checkDeadlines requires that no call outlasts its context, except for a release by unlockTime.
 func checkDeadlines(r *run) (found []violation) {
-	if r.usage.deadline == 0 {
-		return nil
+	calls := r.allCalls()
+	for _, c := range r.callers {
+		calls = append(calls, call{span: c.interrupted, caller: c})
 	}
-	for _, c := range r.allCalls() {
+	for _, c := range calls {
+		if c.timeout > 0 && c.length() > c.timeout {
+			found = append(found, c.violated("outlasted its context"))
+		}
 		for _, phase := range c.phases() {
 			limit := r.usage.deadline
 			if isRelease := len(phase.holds) > 0; isRelease {
 				limit += unlockTime
 			}
-			if phase.length() > limit {
+			if r.usage.deadline > 0 && phase.length() > limit {
 				found = append(found, c.violated("outlasted its context"))
 			}
 		}

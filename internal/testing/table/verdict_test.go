@@ -1,6 +1,7 @@
 package table
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -8,42 +9,47 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/redlock-go/redlock/redlock"
 )
 
-// A cell that breaks a typical rule runs with extraSeeds more seeds, and fails if minRepeats of them break it too.
-// That estimates how often the cell breaks the rule.
+// A cell that breaks a typical rule runs with more seeds, which estimates how often it does so. It fails if
+// failingSeeds of allSeeds break one rule, and is an outlier otherwise.
 const (
-	extraSeeds = 4
-	minRepeats = 3
+	allSeeds     = 5
+	failingSeeds = 4
 )
 
-// A breach is a rule that one run has broken, apart from the exceptions.
+// A breach is a rule that a run has broken, apart from the exceptions.
 type breach struct {
-	rule       string
-	guaranteed bool
-	seed       uint64
-	text       string // of the first violation
-	repeats    int    // how many of the extra seeds have broken the rule too
+	rule     string
+	promised bool // it is a guarantee, outside the set-ups that are best effort
+	seed     uint64
+	text     string // of the first violation
+	runs     int    // that have broken the rule, if the cell has run with all seeds
 }
 
-// check returns the breaches of a run, and the names of the exceptions that have excused a violation.
-func (r *run) check() (breaches []breach, used []string) {
-	add := func(rule string, guaranteed bool, violations []violation) {
-		if len(violations) > 0 {
-			text := fmt.Sprintf("%s (1 of %d; the event lasted %v, and the application worked again at %v)",
-				violations[0].text, len(violations), r.eventTime, r.workingAt)
-			breaches = append(breaches, breach{rule: rule, guaranteed: guaranteed, seed: r.seed, text: text})
-		}
-	}
+func (r *run) newBreach(rule string, promised bool, violations []violation) breach {
+	text := fmt.Sprintf("%s (the first of %d; the event lasted %v, and the application worked again at %v)",
+		violations[0].text, len(violations), r.eventTime, r.workingAt)
+	return breach{rule: rule, promised: promised, seed: r.seed, text: text}
+}
+
+func (r *run) checkGuarantees() (breaches []breach) {
 	for _, g := range guarantees {
-		violations := g.check(r)
-		promised := slices.DeleteFunc(slices.Clone(violations), func(v violation) bool { return r.isBestEffort(g.name, v) })
+		all := g.check(r)
+		promised := slices.DeleteFunc(slices.Clone(all), func(v violation) bool { return r.isBestEffort(g.name, v) })
 		if len(promised) > 0 {
-			add(g.name, true, promised)
-		} else {
-			add(g.name, false, violations)
+			breaches = append(breaches, r.newBreach(g.name, true, promised))
+		} else if len(all) > 0 {
+			breaches = append(breaches, r.newBreach(g.name, false, all))
 		}
 	}
+	return breaches
+}
+
+// checkTypicalRules also returns the names of the exceptions that have excused a violation.
+func (r *run) checkTypicalRules() (breaches []breach, used []string) {
 	for _, rule := range typicalRules {
 		var unexcused []violation
 		for _, v := range rule.check(r) {
@@ -53,44 +59,43 @@ func (r *run) check() (breaches []breach, used []string) {
 				unexcused = append(unexcused, v)
 			}
 		}
-		add(rule.name, false, unexcused)
+		if len(unexcused) > 0 {
+			breaches = append(breaches, r.newBreach(rule.name, false, unexcused))
+		}
 	}
 	return breaches, used
 }
 
-// judge measures a cell, and returns the breaches that fail it, or else those that make it an outlier.
-func judge(seed uint64, measure func(seed uint64) []breach) (failures, outliers []breach) {
-	first := measure(seed)
-	if failures = guaranteed(first); len(failures) > 0 || len(first) == 0 {
-		return failures, nil
-	}
-	for extra := range uint64(extraSeeds) {
-		breaches := measure(seed + 1 + extra)
-		if failures = guaranteed(breaches); len(failures) > 0 {
-			return failures, nil
-		}
-		for i := range first {
-			if slices.ContainsFunc(breaches, func(b breach) bool { return b.rule == first[i].rule }) {
-				first[i].repeats++
+// judge runs a cell as often as necessary. It returns the breaches that fail it, or else those that make it an outlier.
+func judge(firstSeed uint64, runCell func(seed uint64) []breach) (failures, outliers []breach) {
+	var earliest []breach // of each rule
+	for i := range uint64(allSeeds) {
+		for _, b := range runCell(firstSeed + i) {
+			if b.promised {
+				failures = append(failures, b)
+			} else if j := slices.IndexFunc(earliest, func(e breach) bool { return e.rule == b.rule }); j >= 0 {
+				earliest[j].runs++
+			} else {
+				b.runs = 1
+				earliest = append(earliest, b)
 			}
 		}
+		if len(failures) > 0 || len(earliest) == 0 {
+			return failures, nil
+		}
 	}
-	isRare := func(b breach) bool { return b.repeats < minRepeats }
-	if failures = slices.DeleteFunc(slices.Clone(first), isRare); len(failures) > 0 {
+	isRare := func(b breach) bool { return b.runs < failingSeeds }
+	if failures = slices.DeleteFunc(slices.Clone(earliest), isRare); len(failures) > 0 {
 		return failures, nil
 	}
-	return nil, first
-}
-
-func guaranteed(breaches []breach) []breach {
-	return slices.DeleteFunc(slices.Clone(breaches), func(b breach) bool { return !b.guaranteed })
+	return nil, earliest
 }
 
 // describe returns the breach and the command that replays it. That runs the cell many times, because the seed does
 // not fix the library's jitter or the order of goroutines.
 func (b breach) describe(c cell) string {
-	what := fmt.Sprintf("rule %q, also with %d of %d more seeds", b.rule, b.repeats, extraSeeds)
-	if b.guaranteed {
+	what := fmt.Sprintf("rule %q, broken with %d of %d seeds", b.rule, b.runs, allSeeds)
+	if b.promised {
 		what = fmt.Sprintf("guarantee %q", b.rule)
 	}
 	return fmt.Sprintf("%s: %s\nreplay: go -C internal/testing/table test -count 20 -failfast -table.all -table.seed %d "+
@@ -138,13 +143,19 @@ func (t *tally) printOutliers(w io.Writer) {
 func (t *tally) printUnusedExceptions(w io.Writer) {
 	for _, e := range exceptions {
 		if !t.used[e.name] {
-			fmt.Fprintf(w, "the exception %q has excused nothing\n", e.name)
+			fmt.Fprintf(w, "the exception %q has excused nothing; remove it if that persists\n", e.name)
 		}
 	}
 }
 
-// A guarantee fails a cell in any run. Another rule does so only if most of the extra seeds break it too.
+// A guarantee fails a cell in any run. Another rule does so only if four of five seeds break it.
 func TestJudge(t *testing.T) {
+	list := func(kind string, breaches []breach) (text string) {
+		for _, b := range breaches {
+			text = cmp.Or(text, kind) + b.rule
+		}
+		return text
+	}
 	// Each character stands for the run with one seed: G breaks a guarantee, a and b break typical rules.
 	for runs, want := range map[string]string{
 		".":     "",
@@ -152,29 +163,55 @@ func TestJudge(t *testing.T) {
 		"a.G":   "failure G",
 		"a....": "outlier a",
 		"aa.a.": "outlier a",
-		"abbbb": "outlier a",
+		"abbb.": "outlier ab",
+		"abbbb": "failure b",
 		"aa.aa": "failure a",
 		"aaaaa": "failure a",
 	} {
-		const seed = 100
-		var measured []byte
-		failures, outliers := judge(seed, func(s uint64) []breach {
-			run := runs[s-seed]
-			measured = append(measured, run)
+		const firstSeed = 100
+		var made []byte
+		failures, outliers := judge(firstSeed, func(seed uint64) []breach {
+			run := runs[seed-firstSeed]
+			made = append(made, run)
 			if run == '.' {
 				return nil
 			}
-			return []breach{{rule: string(run), guaranteed: run == 'G'}}
+			return []breach{{rule: string(run), promised: run == 'G'}}
 		})
-		var got string
-		for _, b := range failures {
-			got += "failure " + b.rule
+		got := list("failure ", failures) + list("outlier ", outliers)
+		if got != want || string(made) != runs {
+			t.Errorf("judge(%s) = %q after the runs %s, want %q after all of them", runs, got, made, want)
 		}
-		for _, b := range outliers {
-			got += "outlier " + b.rule
+	}
+}
+
+// A guarantee is best effort only in three set-ups, and only if it is exclusion or survival.
+func TestJudge_BestEffort(t *testing.T) {
+	cells := everyCell()
+	for name, isBestEffort := range map[string]bool{
+		"quorum/address/documented-acl/rolling-restart":            true,
+		"cluster/address/documented-acl/rolling-restart":           false,
+		"quorum/client/documented-acl/short-restart":               false,
+		"failover-address/client/documented-acl/writable-demotion": true,
+		"failover-address/address/no-channels/writable-demotion":   false,
+		"sentinel/client/documented-acl/writable-demotion":         false,
+		"cluster/client/documented-acl/hang-failover":              true,
+		"cluster/address/documented-acl/hang-failover":             false,
+		"sentinel/client/documented-acl/hang-failover":             false,
+	} {
+		c := findCell(t, cells, "do/one-manager/"+name+"/defaults")
+		r := &run{cell: c, sites: c.execute(t, *seed).sites, leaks: []string{"a goroutine"}}
+		lost := &hold{caller: &caller{}, err: redlock.ErrLost}
+		lost.caller.holds = []*hold{lost}
+		r.callers = []*caller{lost.caller}
+		r.overlaps = []overlap{{lost, lost}}
+		promised := make(map[string]bool)
+		for _, b := range r.checkGuarantees() {
+			promised[b.rule] = b.promised
 		}
-		if got != want || string(measured) != runs {
-			t.Errorf("judge(%s) = %q after the runs %s, want %q after all of them", runs, got, measured, want)
+		want := map[string]bool{exclusion: !isBestEffort, survival: !isBestEffort, noLeaks: true}
+		if !maps.Equal(promised, want) {
+			t.Errorf("%s: promised = %v, want %v", name, promised, want)
 		}
 	}
 }
