@@ -129,6 +129,36 @@ func TestElection_ObserveUndecided(t *testing.T) {
 	})
 }
 
+// A misconfigured minority does not end Run, and so does not end Observe, even while the other nodes differ.
+func TestElection_ObserveBadMinority(t *testing.T) {
+	simulateEach(t, map[string]func(*fakeredis.Node){
+		"replica":        (*fakeredis.Node).Demote,
+		"wrong password": func(node *fakeredis.Node) { node.SetPassword("secret") },
+	}, func(t *testing.T, n *network, misconfigure func(*fakeredis.Node)) {
+		misconfigure(n.nodes[0])
+		lock := n.lead("a")
+		e := recipes.NewElection(n.manager(), "leader")
+		o := observe(t.Context(), t, e)
+		o.want(time.Second, "a")
+
+		n.nodes[1].Set("leader", "contender", time.Hour)
+		_, err := e.Leader(t.Context())
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorAs[*redlock.ConfigError](t, err)
+		o.want(700*time.Millisecond, "")
+		n.nodes[1].Set("leader", lock.Token(), time.Hour)
+		o.want(time.Minute, "")
+
+		n.nodes[1].Set("leader", "contender", time.Hour)
+		o.want(time.Minute, "misconfigured") // an outage, whose error names the node
+		n.nodes[1].Set("leader", lock.Token(), time.Hour)
+		o.want(time.Second, "a")
+		require.NoError(t, lock.Unlock(t.Context()))
+		n.lead("b")
+		o.want(time.Second, "b")
+	})
+}
+
 // An error that would end Run is yielded, also during an outage, and ends the sequence.
 func TestElection_ObserveEnds(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
