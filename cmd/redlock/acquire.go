@@ -81,11 +81,14 @@ func (r *runner) within(ctx context.Context, m *redlock.Manager, limit time.Dura
 }
 
 // isOutage reports whether a quorum is missing and can return without a change of configuration.
-func isOutage(err error) bool {
+func isOutage(err error) bool { return errors.Is(err, redlock.ErrNoQuorum) && !isMisconfigured(err) }
+
+// isMisconfigured reports whether only a change of configuration can help. It ignores the errors of a minority.
+func isMisconfigured(err error) bool {
 	votes, voted := errors.AsType[*redlock.QuorumError](err)
 	var failures interface{ WrappedErrors() []error }
 	if !voted || !errors.As(err, &failures) {
-		return errors.Is(err, redlock.ErrNoQuorum)
+		return errors.As(err, new(*redlock.ConfigError))
 	}
 	usable := votes.Total
 	for _, failure := range failures.WrappedErrors() {
@@ -93,7 +96,7 @@ func isOutage(err error) bool {
 			usable--
 		}
 	}
-	return errors.Is(err, redlock.ErrNoQuorum) && usable > votes.Total/2
+	return usable <= votes.Total/2
 }
 
 // isContended reports whether someone else has the lock. With a node down, that can be ErrNoQuorum

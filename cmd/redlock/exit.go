@@ -6,7 +6,6 @@ import (
 	"os"
 
 	"github.com/redlock-go/redlock/cmd/redlock/internal/job"
-	"github.com/redlock-go/redlock/redlock"
 )
 
 // Exit statuses. Those from 64 on follow sysexits.h.
@@ -33,7 +32,7 @@ func withStatus(code int, cause error) error {
 
 // managerError gives an error of the library its exit status.
 func managerError(err error) error {
-	if errors.As(err, new(*redlock.ConfigError)) {
+	if isMisconfigured(err) {
 		return withStatus(statusConfig, err)
 	}
 	return withStatus(statusUnavailable, err)

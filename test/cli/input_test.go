@@ -71,6 +71,19 @@ func TestInput_ConnectionString(t *testing.T) {
 	b.run("redlock list", 78, "write rediss://:***@localhost:6380")
 }
 
+// A missing quorum has status 78 only if it cannot return without a change of configuration.
+func TestInput_BadMinority(t *testing.T) {
+	b := newBed(t, 3)
+	b.servers[2].Kill(t)
+	wrong := func(i int) string { return "redis://:wrong@" + b.servers[i].Addr }
+	for _, command := range []string{"run -n free true", "inspect job", "list", "unlock -y job"} {
+		b.nodes = wrong(0) + " " + b.servers[1].URI() + " " + b.servers[2].URI()
+		b.run("redlock "+command, 69, "password")
+		b.nodes = wrong(0) + " " + wrong(1)
+		b.run("redlock "+command, 78, "password")
+	}
+}
+
 // A bad configuration has status 78, and falls back neither to localhost nor to the environment.
 func TestInput_InvalidConfig(t *testing.T) {
 	b := newBed(t, 1)
