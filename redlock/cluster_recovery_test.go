@@ -267,6 +267,20 @@ func TestCluster_FenceDuringMigration(t *testing.T) {
 	})
 }
 
+// An acquisition with two keys fails in a long migration, unless WithWait outlasts that.
+func TestCluster_WaitDuringMigration(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m := c.newManager()
+		require.NoError(t, m.Ping(t.Context()))
+		time.AfterFunc(20*time.Second, c.Migrate(slotTag, c.other).Finish)
+		_, err := m.Lock(t.Context(), slotTag, redlock.WithFence())
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		_, err = m.Lock(t.Context(), slotTag, redlock.WithFence(), redlock.WithWait(time.Minute))
+		require.NoError(t, err)
+	})
+}
+
 // With Replicas, a grant counts only if the replica of the master that made it has confirmed it,
 // also after a redirect.
 func TestCluster_ReplicasAfterRedirect(t *testing.T) {
