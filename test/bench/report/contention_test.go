@@ -33,7 +33,7 @@ var (
 	}{
 		{"1", "1 server", 1, false},
 		{"", "1 server, distant", 1, true},
-		{"", "5 servers", 5, false},
+		{"5", "5 servers", 5, false},
 		{"5, distant", "5 servers, distant", 5, true},
 	}
 
@@ -102,6 +102,7 @@ func (c curves) addRows(rows *table, setUp string) {
 		name := setUp + " | " + libraries[l].name
 		rows.add(name, "%.0f (%.0f)", few.PerSecond, many.PerSecond)
 		rows.add(name, "%.1f (%.1f)", few.Requests, many.Requests)
+		rows.add(name, "%.0f (%.0f)", longestWait(few), longestWait(many))
 	}
 }
 
