@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -35,7 +36,16 @@ func TestDrift_EitherClock(t *testing.T) {
 func TestDrift_LateTimer(t *testing.T) {
 	t.Parallel()
 	for name, ask := range map[string]func(*Lock) error{
-		"asked": (*Lock).Err,
+		"asked":   (*Lock).Err,
+		"Context": func(l *Lock) error { return context.Cause(l.Context(t.Context())) },
+		"Done": func(l *Lock) error {
+			select {
+			case <-l.Done():
+				return l.Err()
+			default:
+				return nil
+			}
+		},
 		"extended after its time": func(l *Lock) error {
 			r := l.m.quorum.NewRound()
 			r.Receive(0, &node.Result{Vote: node.Yes})
@@ -48,9 +58,10 @@ func TestDrift_LateTimer(t *testing.T) {
 		l := (&acquisition{m: m, opts: lockOptions{key: "a", ttl: time.Hour}}).newLock(start)
 		l.lease.until = start.Add(time.Hour)
 		require.NoError(t, m.hold(l))
+		ctx := l.Context(t.Context())
 		l.lease.until = start
-		if err := ask(l); !errors.Is(err, ErrExpired) || l.lease.context().Err() == nil {
-			t.Errorf("%s: error = %v and context error = %v, want ErrExpired and Canceled", name, err, l.lease.context().Err())
+		if err := ask(l); !errors.Is(err, ErrExpired) || ctx.Err() == nil {
+			t.Errorf("%s: error = %v and context error = %v, want ErrExpired and Canceled", name, err, ctx.Err())
 		}
 		require.NoError(t, m.Close(t.Context()))
 	}

@@ -1,7 +1,6 @@
 package redlock
 
 import (
-	"context"
 	"math"
 	"sync"
 	"time"
@@ -32,13 +31,20 @@ type lease struct {
 	cause            error         // why the lock has ended, or nil
 	renewal          *vote.Round   // the renewal in flight, or nil
 	activityEnded    chan struct{} // created for the first waiter
-	lifetime         *lifetime     // created on demand
+	listeners        *listeners    // created on demand
 }
 
-// A lifetime is a context that is canceled when a lease ends.
-type lifetime struct {
-	context.Context
-	cancel context.CancelCauseFunc
+// The listeners of a lease are notified of its end under its mutex, so nobody can learn of it before them.
+type listeners struct {
+	done     chan struct{}
+	contexts map[*lockContext]struct{}
+}
+
+func (to *listeners) notify(cause error) {
+	for c := range to.contexts {
+		c.cancel(cause)
+	}
+	close(to.done) // last, because its receivers do not need the mutex
 }
 
 func (ls *lease) deadline() time.Time {
@@ -98,23 +104,44 @@ func (ls *lease) end(cause error) bool {
 		return false
 	}
 	ls.cause = cause
-	if ls.lifetime != nil {
-		ls.lifetime.cancel(cause)
+	if ls.listeners != nil {
+		ls.listeners.notify(cause)
 	}
 	return true
 }
 
-func (ls *lease) context() context.Context {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if ls.lifetime == nil {
-		ctx, cancel := context.WithCancelCause(context.Background())
-		ls.lifetime = &lifetime{ctx, cancel}
+func (ls *lease) listenersLocked() *listeners {
+	if ls.listeners == nil {
+		ls.listeners = &listeners{done: make(chan struct{}), contexts: make(map[*lockContext]struct{})}
 		if ls.cause != nil {
-			cancel(ls.cause)
+			ls.listeners.notify(ls.cause)
 		}
 	}
-	return ls.lifetime
+	return ls.listeners
+}
+
+// done returns a channel that is closed when the lease ends.
+func (ls *lease) done() <-chan struct{} {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.listenersLocked().done
+}
+
+// addContext cancels c when the lease ends, or at once if it has ended.
+func (ls *lease) addContext(c *lockContext) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.cause != nil {
+		c.cancel(ls.cause)
+		return
+	}
+	ls.listenersLocked().contexts[c] = struct{}{}
+}
+
+func (ls *lease) removeContext(c *lockContext) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	delete(ls.listenersLocked().contexts, c)
 }
 
 // An activity is work of which a lease allows one instance at a time.

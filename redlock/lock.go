@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"reflect"
 	"strings"
 	"time"
 
@@ -95,7 +94,7 @@ func (l *Lock) Err() error {
 }
 
 // check returns the remaining validity, or why the lock has ended. It ends an expired lock without
-// waiting for the timer, so that a non-nil Err implies that Done is closed.
+// waiting for the timer, so that a non-nil Err implies that Done is closed and the contexts are canceled.
 func (l *Lock) check() (left time.Duration, cause error) {
 	if l.isZero() {
 		return 0, ErrNotHeld
@@ -106,29 +105,6 @@ func (l *Lock) check() (left time.Duration, cause error) {
 		return l.lease.remaining()
 	}
 	return left, cause
-}
-
-// Done returns a channel that is closed when the lock ends. A local timer closes it at
-// [Lock.Until] at the latest, even if no node is reachable.
-func (l *Lock) Done() <-chan struct{} {
-	if l.isZero() {
-		return l.Context(context.Background()).Done()
-	}
-	return l.lease.context().Done()
-}
-
-// Context returns a copy of parent that is also canceled when the lock ends. [context.Cause] then
-// returns [Lock.Err].
-func (l *Lock) Context(parent context.Context) context.Context {
-	ctx, cancel := context.WithCancelCause(parent)
-	if l.isZero() {
-		cancel(ErrNotHeld)
-		return ctx
-	}
-	lifetime := l.lease.context()
-	stop := context.AfterFunc(lifetime, func() { cancel(context.Cause(lifetime)) })
-	context.AfterFunc(ctx, func() { stop() }) // so that a long-lived lock does not accumulate contexts
-	return &lockContext{Context: ctx, parent: parent, lock: l}
 }
 
 // Extend makes the lock last for ttl from now. See [Manager.Extend] for details.
@@ -167,7 +143,7 @@ func (l *Lock) IsHeld(ctx context.Context) (bool, error) {
 	if err == nil {
 		err = l.m.confirm(ctx, confirmation{lock: l, op: "is held", start: time.Now()})
 	}
-	return err == nil, l.m.wrapError(ctx, "is held", l.Resource(), err)
+	return err == nil, l.wrapError(ctx, "is held", err)
 }
 
 // Unlock releases the lock. See [Manager.Unlock] for its errors.
@@ -195,59 +171,4 @@ func (l *Lock) Detach() error {
 // Format implements [fmt.Formatter]. It prints the resource, the start of the token and [Lock.Until].
 func (l *Lock) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "redlock.Lock{%q token %s until %v}", l.Resource(), shorten(l.Token()), l.Until().Round(0))
-}
-
-// A lockContext is the context that [Lock.Context] returns. Waiting for the same resource under it
-// could never succeed, because it is canceled when the lock ends.
-type lockContext struct {
-	context.Context
-	parent context.Context
-	lock   *Lock
-}
-
-type lockContextKey struct{}
-
-func (c *lockContext) Value(key any) any {
-	if key == (lockContextKey{}) {
-		return c
-	}
-	return c.Context.Value(key)
-}
-
-// enclosingLock returns this manager's valid lock on key whose end is certain to cancel ctx, or nil.
-func (m *Manager) enclosingLock(ctx context.Context, key string) *Lock {
-	for {
-		c, ok := ctx.Value(lockContextKey{}).(*lockContext)
-		if !ok || !canceledWith(ctx, c) {
-			return nil
-		}
-		if c.lock.m == m && c.lock.record.Key == key && c.lock.Valid() {
-			return c.lock
-		}
-		ctx = c.parent
-	}
-}
-
-// canceledWith reports whether canceling ancestor is certain to cancel ctx. Inheriting its values
-// does not prove that, because of context.WithoutCancel.
-//
-// Package context has no API for a context's parent. Its types that propagate cancellation embed
-// the parent, and WithoutCancel does not. Any other type ends the search.
-func canceledWith(ctx, ancestor context.Context) bool {
-	for ctx.Done() != ancestor.Done() {
-		v := reflect.Indirect(reflect.ValueOf(ctx))
-		if ctx.Done() == nil || v.Kind() != reflect.Struct || v.Type().PkgPath() != "context" {
-			return false
-		}
-		field := v.FieldByName("Context")
-		if !field.IsValid() || !field.CanInterface() {
-			return false
-		}
-		parent, ok := field.Interface().(context.Context)
-		if !ok {
-			return false
-		}
-		ctx = parent
-	}
-	return true
 }

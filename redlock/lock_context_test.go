@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -64,5 +66,57 @@ func TestDo_Nested(t *testing.T) {
 		}))
 		later.Wait()
 		require.Equal(t, "calls that waited for the outer Do", waited.Load(), 2)
+	})
+}
+
+// A command under the context of an expired lock is not executed.
+func TestContext_NoWriteAfterExpiry(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		client := r.newClient(redis.Options{})
+		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(200*time.Millisecond))
+		require.NoError(t, client.Incr(lock.Context(t.Context()), "balance").Err())
+		faketime.Sleep(500 * time.Millisecond)
+		for range 200 {
+			client.Incr(lock.Context(t.Context()), "balance")
+		}
+		require.Equal(t, "balance", client.Get(t.Context(), "balance").Val(), "1")
+	})
+}
+
+// An error omits only the cancellation that the end of its own lock has caused.
+func TestContext_OtherErrors(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock, other := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
+		ctx, shutDown := lock.Context(t.Context()), lock.Context(canceledContext(t))
+		r.mustUnlock(lock)
+		require.ErrorIs(t, lock.Extend(shutDown, 0), redlock.ErrReleased, context.Canceled)
+		require.ErrorIs(t, r.Do(ctx, "c", noWork), context.Canceled)
+		require.ErrorIs(t, other.Extend(ctx, 0), context.Canceled)
+		r.mustUnlock(other)
+		require.ErrorIs(t, other.Extend(ctx, 0), redlock.ErrReleased, context.Canceled)
+	})
+}
+
+// A checkingContext uses its lock whenever it is asked whether it is done.
+type checkingContext struct {
+	context.Context
+	lock *redlock.Lock
+}
+
+func (c checkingContext) Done() <-chan struct{} {
+	c.lock.Valid()
+	return c.Context.Done()
+}
+
+// A parent that uses the lock does not deadlock its end.
+func TestContext_ParentUsesLock(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		ctx := lock.Context(checkingContext{t.Context(), lock})
+		r.mustUnlock(lock)
+		require.ErrorIs(t, context.Cause(ctx), redlock.ErrReleased)
 	})
 }

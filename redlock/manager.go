@@ -29,7 +29,8 @@ import (
 //
 // The methods of Manager and [Lock] that take a context return a *[ConfigError] for an invalid
 // argument, and [ErrClosed] after [Manager.Close]. If the context is done, any other error of
-// theirs also matches the context's error. The context bounds the call, never the lock.
+// theirs also matches the context's error. The exception is an error that says why a lock has ended,
+// if that end has canceled the context; see [Lock.Context]. The context bounds the call, never the lock.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
 	createdAt time.Time
@@ -107,6 +108,7 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 		return err
 	}
 	start := time.Now()
+	doneBefore := ctx.Err() != nil
 	endedHere := lock.Valid() && m.end(lock, ErrReleased)
 	defer func() {
 		m.calls.Leave() // before the hook, which may close the manager
@@ -114,7 +116,7 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 			callHook(ctx, m.hooks.Released, lock, start, err)
 		}
 	}()
-	return m.wrapError(ctx, "unlock", lock.Resource(), m.release(ctx, lock))
+	return lock.wrapError(ctx, "unlock", m.release(ctx, lock, doneBefore))
 }
 
 // IsLocked reports whether resource is locked on a majority of the nodes, by anyone. It returns
@@ -214,6 +216,11 @@ func (m *Manager) wrapError(ctx context.Context, op, resource string, err error)
 		return err
 	}
 	return fmt.Errorf("%w; %w", err, ctx.Err())
+}
+
+// wrapError is like [Manager.wrapError] for a call on l.
+func (l *Lock) wrapError(ctx context.Context, op string, err error) error {
+	return l.m.wrapError(l.errorContext(ctx, err), op, l.Resource(), err)
 }
 
 // isArgumentError reports whether err is itself a *ConfigError. A wrapped one belongs to a node.

@@ -111,3 +111,20 @@ func TestMemory_RenewedLock(t *testing.T) {
 		require.Between(t, "bytes per lock", (heapInUse()-before)/locks, 1, 400)
 	})
 }
+
+// A lock does not keep the contexts whose parent is done.
+func TestMemory_Contexts(t *testing.T) {
+	const contexts = 10000
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		before := heapInUse()
+		for range contexts {
+			parent, cancel := context.WithCancel(t.Context())
+			lock.Context(parent)
+			cancel()
+			synctest.Wait()
+		}
+		require.Between(t, "bytes per context", max(heapInUse()-before, 0)/contexts, 0, 20)
+		require.NoError(t, lock.Err())
+	})
+}

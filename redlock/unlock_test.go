@@ -193,3 +193,15 @@ func TestUnlock_Crowd(t *testing.T) {
 		}
 	})
 }
+
+// Unlock cancels the lock's own context, and then waits only briefly, even with a long NodeTimeout.
+func TestUnlock_OwnContext(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[0].Pause()
+		start := time.Now()
+		require.ErrorIs(t, lock.Unlock(lock.Context(withTimeout(t, time.Second))), redlock.ErrNoQuorum, context.Canceled)
+		require.Between(t, "duration of Unlock", time.Since(start), 0, time.Second)
+	})
+}

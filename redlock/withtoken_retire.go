@@ -175,8 +175,8 @@ func releasePermanent(ctx context.Context, tokens []*chosenToken) {
 	releases.SetLimit(closeChunk)
 	for _, c := range tokens {
 		releases.Go(func() error {
-			if ctx.Err() == nil {
-				return c.m.release(ctx, c.lock)
+			if done := ctx.Err() != nil; !done {
+				return c.m.release(ctx, c.lock, done)
 			}
 			c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.record)))
 			return nil

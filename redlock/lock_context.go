@@ -1,0 +1,118 @@
+package redlock
+
+import (
+	"context"
+	"errors"
+	"reflect"
+)
+
+// Done returns a channel that is closed when the lock ends. A local timer closes it at
+// [Lock.Until] at the latest, even if no node is reachable.
+func (l *Lock) Done() <-chan struct{} {
+	if l.isZero() {
+		return l.Context(context.Background()).Done()
+	}
+	_, _ = l.check() // the timer may be late
+	return l.lease.done()
+}
+
+// Context returns a copy of parent that is also canceled when the lock ends. [context.Cause] then
+// returns [Lock.Err]. Once [Lock.Valid] has returned false, every context of the lock is canceled. If
+// the lock has already ended, Context returns a canceled context.
+//
+// Each call keeps memory until the lock ends or parent is done, so call it once, outside any loop.
+func (l *Lock) Context(parent context.Context) context.Context {
+	// Canceling a context calls methods of its parent, which may use the lock. The lease cancels under
+	// its mutex, so it gets a context whose parent is ours.
+	ownParent, leaveParent := context.WithCancel(parent)
+	ctx, cancel := context.WithCancelCause(ownParent)
+	c := &lockContext{Context: ctx, cancel: cancel, parent: parent, lock: l}
+	if err := l.Err(); err != nil {
+		cancel(err)
+		leaveParent()
+		return c
+	}
+	l.lease.addContext(c)
+	context.AfterFunc(ctx, func() { // so that neither a long-lived lock nor its parent accumulates contexts
+		l.lease.removeContext(c)
+		leaveParent()
+	})
+	return c
+}
+
+// A lockContext is the context that [Lock.Context] returns. Waiting for the same resource under it
+// could never succeed, because it is canceled when the lock ends.
+type lockContext struct {
+	context.Context
+	cancel context.CancelCauseFunc
+	parent context.Context
+	lock   *Lock
+}
+
+type lockContextKey struct{}
+
+func (c *lockContext) Value(key any) any {
+	if key == (lockContextKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// errorContext returns the context whose error a call on l adds to err. That is ctx, unless err says why
+// the lock has ended and that end has canceled ctx. A loss would then look like a shutdown.
+//
+// If ctx derives from l and from other locks, as in a group, it does not matter which of them has ended first.
+func (l *Lock) errorContext(ctx context.Context, err error) context.Context {
+	if errors.Is(err, ErrNotHeld) && errors.Is(context.Cause(ctx), ErrNotHeld) {
+		for c := nearestLockContext(ctx); c != nil; c = nearestLockContext(c.parent) {
+			if c.lock == l {
+				return context.WithoutCancel(ctx)
+			}
+		}
+	}
+	return ctx
+}
+
+// nearestLockContext returns the innermost context of a lock from which ctx derives, or nil.
+func nearestLockContext(ctx context.Context) *lockContext {
+	c, _ := ctx.Value(lockContextKey{}).(*lockContext)
+	return c
+}
+
+// enclosingLock returns this manager's valid lock on key whose end is certain to cancel ctx, or nil.
+func (m *Manager) enclosingLock(ctx context.Context, key string) *Lock {
+	for {
+		c := nearestLockContext(ctx)
+		if c == nil || !canceledWith(ctx, c) {
+			return nil
+		}
+		if c.lock.Valid() && c.lock.m == m && c.lock.record.Key == key {
+			return c.lock
+		}
+		ctx = c.parent
+	}
+}
+
+// canceledWith reports whether canceling ancestor is certain to cancel ctx. Inheriting its values
+// does not prove that, because of context.WithoutCancel.
+//
+// Package context has no API for a context's parent. Its types that propagate cancellation embed
+// the parent, and WithoutCancel does not. Any other type ends the search.
+func canceledWith(ctx, ancestor context.Context) bool {
+	for ctx.Done() != ancestor.Done() {
+		v := reflect.Indirect(reflect.ValueOf(ctx))
+		if ctx.Done() == nil || v.Kind() != reflect.Struct || v.Type().PkgPath() != "context" {
+			return false
+		}
+		field := v.FieldByName("Context")
+		if !field.IsValid() || !field.CanInterface() {
+			return false
+		}
+		parent, ok := field.Interface().(context.Context)
+		if !ok {
+			return false
+		}
+		ctx = parent
+	}
+	return true
+}
