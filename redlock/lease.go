@@ -20,6 +20,7 @@ type lease struct {
 
 	autoRenew bool // constant
 	released  bool // a majority has confirmed it; belongs to the releasing activity
+	foundLost bool // the release has shown that it had been lost; belongs to the releasing activity
 	outwaited bool // the last renewal has waited in vain for the deciding nodes; belongs to the extending activity
 
 	// mu guards the remaining fields.

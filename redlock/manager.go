@@ -101,8 +101,8 @@ func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) err
 //
 // Unlock returns nil once a majority of the nodes is free of the key. It returns [ErrLost] if the
 // replies show that the lock had been lost, and [ErrNoQuorum] if too few nodes replied. After
-// ErrNoQuorum, another call sends the release again. In every other case in which the lock has
-// already ended, Unlock returns [Lock.Err] without I/O.
+// ErrNoQuorum, another call sends the release again. After ErrLost, it returns ErrLost again. In every
+// other case in which the lock has already ended, Unlock returns [Lock.Err] without I/O.
 func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 	if err := m.beginFor(lock); err != nil {
 		return err
