@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/redlock-go/redlock/redlock"
@@ -38,13 +39,22 @@ func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts .
 	g := &Group{locks: make([]*redlock.Lock, 0, len(resources))}
 	err := g.acquire(ctx, m, resources, opts)
 	if lost := g.Err(); lost != nil && !errors.Is(err, redlock.ErrClosed) {
-		err = lost
+		return nil, g.giveUp(ctx, lost)
 	}
 	if err != nil {
 		_ = g.Unlock(ctx)
 		return nil, err
 	}
 	return g, nil
+}
+
+// giveUp releases a group of which a lock has ended before its use. It returns the cause of that end, which
+// also matches [redlock.ErrClosed] if the manager is closed.
+func (g *Group) giveUp(ctx context.Context, cause error) error {
+	if err := g.Unlock(ctx); errors.Is(err, redlock.ErrClosed) {
+		return fmt.Errorf("%w: %w", cause, redlock.ErrClosed)
+	}
+	return cause
 }
 
 // acquire adds the resources to the group, in order.

@@ -47,8 +47,8 @@ const (
 //   - false and another error, such as [redlock.ErrNoQuorum], if they cannot tell.
 //
 // After an error without a run, a later trigger can still start it. The exception is a caller that
-// loses the nodes or is canceled while it records the run: as after a crash, the others may take the
-// run for started. Its error then names the key to release.
+// loses the nodes, is canceled or closes its manager while it records the run: as after a crash, the
+// others may take the run for started. Its error then names the key to release.
 //
 // The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says.
 // By default they wait until the lock of a crashed run would have expired: one and a half TTLs, and half
@@ -218,7 +218,8 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 }
 
 func (t *trigger) mayRetry(ctx context.Context, err error) bool {
-	return !t.ran && !t.ranElsewhere && ctx.Err() == nil && (isContended(err) || isOutage(err))
+	marked := t.ran || t.ranElsewhere || t.marker.stuck
+	return !marked && ctx.Err() == nil && (isContended(err) || isOutage(err))
 }
 
 // await waits for the run lock, but only for as long as the run has not started elsewhere.
@@ -279,8 +280,11 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock) error {
 		_ = mark.Unlock(ctx)
 		return ctx.Err()
 	}
-	if err := mark.Detach(); err != nil {
-		return fmt.Errorf("recipes: mark %q: %w", t.marker.resource, err)
+	if err := t.marker.detach(mark); err != nil {
+		return err
+	}
+	if !lock.Valid() {
+		return t.marker.withdraw(ctx, mark, ctx.Err()) // Do reports why the lock has canceled ctx
 	}
 	t.ran = true
 	defer t.marker.settle(ctx)

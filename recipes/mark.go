@@ -27,6 +27,7 @@ type marker struct {
 	resource string
 	inDoubt  bool // an attempt has failed, and its keys must not be taken for somebody else's mark
 	foreign  bool // that attempt has found somebody else's mark, but not on a majority
+	stuck    bool // the mark of a run that has not started could not be removed
 }
 
 func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock, error) {
@@ -50,24 +51,43 @@ func (k *marker) settle(ctx context.Context) {
 	_, _ = k.m.Inspect(ctx, k.resource) // it follows the acquire, and waits briefly for all nodes
 }
 
+// detach leaves the mark to expire. It fails if the mark has ended, for example because Close has released it.
+func (k *marker) detach(mark *redlock.Lock) error {
+	if err := mark.Detach(); err != nil {
+		return fmt.Errorf("recipes: mark %q: %w", k.resource, err)
+	}
+	return nil
+}
+
 // run calls fn for a mark that has been detached, and removes the mark if fn has not started the run.
 func (k *marker) run(ctx context.Context, detached *redlock.Lock, fn func() error) error {
 	err := fn()
 	if errors.Is(err, ErrNotStarted) {
-		if failure := k.remove(ctx, detached); failure != nil {
-			return fmt.Errorf("%w; to repeat the run, release %q: %w", err, k.resource, failure)
-		}
+		return k.withdraw(ctx, detached, err)
 	}
 	return err
 }
 
-// remove releases a detached mark, even if ctx is done.
-func (k *marker) remove(ctx context.Context, detached *redlock.Lock) error {
+// withdraw removes the mark of a run that has not started because of cause. It returns cause, and names the
+// mark if that remains.
+func (k *marker) withdraw(ctx context.Context, mark *redlock.Lock, cause error) error {
+	if failure := k.remove(ctx, mark); failure != nil {
+		k.stuck = true
+		return fmt.Errorf("%w; to repeat the run, release %q: %w", cause, k.resource, failure)
+	}
+	return cause
+}
+
+// remove releases a mark, even if it has been detached or ctx is done.
+func (k *marker) remove(ctx context.Context, mark *redlock.Lock) error {
+	if mark.Valid() {
+		return mark.Unlock(ctx)
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unmarkTimeout)
 	defer cancel()
-	mark, err := k.m.Resume(ctx, k.resource, detached.Token())
+	resumed, err := k.m.Resume(ctx, k.resource, mark.Token())
 	if err != nil {
 		return err
 	}
-	return mark.Unlock(ctx)
+	return resumed.Unlock(ctx)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/redlock-go/redlock/redlock"
@@ -34,6 +35,9 @@ type Once struct {
 // the previous run still has the lock, it may have crashed, so Do waits for up to one and a half
 // TTLs, and for half the period at most. [redlock.WithWait] replaces that time. It also makes Do
 // wait through an outage, for a third of the period at most, after which another caller's mark may be gone.
+//
+// If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
+// The mark can remain if the nodes are down or the manager has been closed.
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
 //
@@ -122,8 +126,19 @@ func (o Once) run(
 	fn func(context.Context, *redlock.Lock) error, opts []redlock.LockOption,
 ) (ran bool, err error) {
 	runLock := newRunLock(o.Manager, o.Name, o.Period, opts)
+	detach := sync.OnceValue(func() error {
+		if err := o.marker().detach(mark); !errors.Is(err, redlock.ErrExpired) { // it is meant to expire
+			return err
+		}
+		return nil
+	})
 	job := func(ctx context.Context, lock *redlock.Lock) error {
-		_ = mark.Detach()
+		if err := detach(); err != nil {
+			return err
+		}
+		if !lock.Valid() {
+			return ctx.Err() // Do reports why the lock has canceled ctx
+		}
 		ran = true
 		return o.marker().run(ctx, mark, func() error { return fn(ctx, lock) })
 	}
@@ -134,10 +149,12 @@ func (o Once) run(
 	limit, given := redlock.WaitLimit(opts...)
 	wait := limit - time.Since(start)
 	if awaitsNodes := wait > 0 && isOutage(err); !isContended(err) && !awaitsNodes {
-		_ = mark.Unlock(ctx)
+		_ = o.marker().remove(ctx, mark) // on failure, it expires
 		return false, err
 	}
-	_ = mark.Detach()
+	if err := detach(); err != nil {
+		return false, err
+	}
 	if !given {
 		wait = runLock.crashWait(ctx)
 	}

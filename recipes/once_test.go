@@ -284,3 +284,21 @@ func TestOnce_AfterOutage(t *testing.T) {
 		require.Between(t, "the time to run", time.Since(start), outage, 200*time.Millisecond)
 	})
 }
+
+// A period whose mark Close has released runs elsewhere, and not here too.
+func TestOnce_MarkManagerClosed(t *testing.T) {
+	simulateEach(t, map[string]bool{"free": false, "after a wait": true}, func(t *testing.T, n *network, taken bool) {
+		if taken {
+			require.NoError(t, errOf(n.manager().TryLock(t.Context(), "job")))
+		}
+		marks := n.manager()
+		closeMarks := func(redlock.LockEvent) { marks.Close(t.Context()) }
+		hooks := redlock.WithHooks(redlock.Hooks{Acquired: closeMarks, Refused: closeMarks})
+		once := every(time.Hour, n.start(redlock.Config{}, hooks).m)
+		once.MarkManager = marks
+		ran, err := once.Do(t.Context(), fail)
+		require.Equal(t, "ran", ran, false)
+		require.ErrorIs(t, err, redlock.ErrReleased)
+		wantStart(t, true)(every(time.Hour, n.manager()).Do(t.Context(), work(0)))
+	})
+}
