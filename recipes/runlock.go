@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ type runLock struct {
 	period time.Duration // 0 if there is none
 	ttl    time.Duration // the default; 0 for that of the manager
 	opts   []redlock.LockOption
+
+	expired error // of the last call of do whose lock has expired, or nil
 }
 
 func newRunLock(m *redlock.Manager, name string, period time.Duration, opts []redlock.LockOption) *runLock {
@@ -50,6 +53,12 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 	if _, rejected := ttlError(err); rejected && !called && l.ttl > 0 {
 		l.ttl = 0
 		return l.do(ctx, wait, fn)
+	}
+	switch {
+	case errors.Is(err, redlock.ErrExpired):
+		l.expired = err
+	case !called && isContended(err) && ctx.Err() == nil:
+		return cmp.Or(l.expired, err) // its own keys outlast it by the margin, and are not those of an earlier run
 	}
 	return err
 }

@@ -160,6 +160,9 @@ func (l *Lock) Unlock(ctx context.Context) error {
 func (l *Lock) Detach() error {
 	start := time.Now()
 	if !l.Valid() || !l.m.end(l, errDetached) {
+		if !l.isZero() && l.m.marginLeft(l) > 0 {
+			l.m.forget(l) // another process may resume it now, and must not meet the release that is due
+		}
 		return l.Err()
 	}
 	l.m.forget(l)

@@ -38,6 +38,7 @@ func WithNoExpiry() LockOption { return lockOptionFunc(func(o *lockOptions) { o.
 func WithAutoRenew() LockOption { return lockOptionFunc(func(o *lockOptions) { o.autoRenew = true }) }
 
 // WithMaxHold ends the lock with [ErrExpired] at most d after it was acquired, however often it is extended.
+// The resource stays locked for [Config.Margin] after that, or until [Manager.Close], and is then released.
 func WithMaxHold(d time.Duration) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(d > 0, "WithMaxHold", "expected a positive duration, got %v; omit the option for no limit", d)

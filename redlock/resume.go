@@ -40,6 +40,9 @@ func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...Lo
 // resume implements Resume.
 func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 	unreserve, err := a.reserveToken(ctx)
+	if errors.Is(err, errInMargin) {
+		return nil, ErrExpired
+	}
 	if err != nil {
 		return nil, err
 	}

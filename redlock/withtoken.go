@@ -77,7 +77,10 @@ func (a *acquisition) reserveToken(ctx context.Context) (unreserve func(), err e
 	return unreserve, nil
 }
 
-// awaitPreviousUse waits until the release of an ended lock with the same token has been sent.
+var errInMargin = fmt.Errorf("%w until the margin of the token's previous use has passed", ErrTaken)
+
+// awaitPreviousUse waits until the release of an ended lock with the same token has been sent. It does not
+// wait for a margin, which may be longer than the caller wants to wait.
 func (a *acquisition) awaitPreviousUse(ctx context.Context) error {
 	for ctx.Err() == nil {
 		previous := a.m.held.get(a.key)
@@ -86,6 +89,9 @@ func (a *acquisition) awaitPreviousUse(ctx context.Context) error {
 		}
 		if previous.Valid() {
 			return fmt.Errorf("%w by this manager", ErrAlreadyHeld)
+		}
+		if a.m.marginLeft(previous) > 0 {
+			return errInMargin
 		}
 		a.m.quorum.Sleep(ctx, vote.MinRoundTrip, nil)
 	}
@@ -211,14 +217,22 @@ func (c *chosenToken) lose(cause error) {
 		c.abandon()
 		c.m.unlist(c.lock)
 	} else {
-		c.m.sendRelease(c.lock, c.timely(node.Release(c.lock.record)))
+		c.releaseExpired()
 	}
 	c.m.sweeper.add(c)
 }
 
-// mayReleaseExpired reports whether the lock has only just expired, so that its token has no new user yet.
-func (c *chosenToken) mayReleaseExpired() bool {
-	return before(time.Now(), c.lock.Until().Add(c.m.cfg.timeouts(c.lock.lease.ttl).Straggler))
+// releaseExpired releases the keys if the margin has at most just passed. Any later, as after a pause of the
+// process, the token may have its next user.
+func (c *chosenToken) releaseExpired() {
+	m, l := c.m, c.lock
+	deadline := l.Until().Add(m.cfg.Margin + m.cfg.timeouts(l.lease.ttl).Straggler)
+	op := node.Release(l.record)
+	op.TooLate = func() bool { return !before(time.Now(), deadline) }
+	if op.TooLate() {
+		m.forget(l)
+	}
+	m.sendRelease(l, op)
 }
 
 // abandon gives up the keys without releasing them.

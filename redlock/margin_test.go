@@ -1,0 +1,122 @@
+package redlock_test
+
+import (
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+var (
+	withMargin = redlock.Config{Margin: 1500 * time.Millisecond}
+	bothTokens = map[string][]redlock.LockOption{"random": nil, "caller-chosen": {jobToken}}
+)
+
+// lockUntilMargin returns a lock on "a" that has just ended at WithMaxHold, and still has its keys.
+func (r *rig) lockUntilMargin(opts ...redlock.LockOption) *redlock.Lock {
+	r.t.Helper()
+	lock := r.mustLock(r.Manager, "a", append(opts, redlock.WithMaxHold(time.Second))...)
+	faketime.Advance(time.Second)
+	require.ErrorIs(r.t, lock.Err(), redlock.ErrExpired)
+	r.requireKeys("a", len(r.nodes))
+	return lock
+}
+
+// The end at WithMaxHold is reported at once, and the keys are released exactly one margin later.
+func TestMargin_MaxHold(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, withMargin, bothTokens, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		lost := make(chan error, 2)
+		r.Manager = r.newManager(withMargin, redlock.WithHooks(redlock.Hooks{
+			Lost: func(e redlock.LockEvent) { lost <- e.Err },
+		}))
+		r.lockUntilMargin(opts...)
+		require.Equal(t, "Lost events before the margin", len(lost), 1)
+		faketime.Advance(withMargin.Margin - 1)
+		r.requireKeys("a", 3)
+		faketime.Advance(1)
+		r.requireKeys("a", 0)
+		require.Equal(t, "Lost events after the margin", len(lost), 1)
+	})
+}
+
+// Close releases the keys without waiting for the margin.
+func TestMargin_Close(t *testing.T) {
+	t.Parallel()
+	const locks = 200
+	forEachCase(t, 3, withMargin, bothTokens, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		for i := range locks {
+			r.mustLock(r.Manager, strconv.Itoa(i), append(opts, redlock.WithMaxHold(time.Second))...)
+		}
+		r.lockUntilMargin(opts...)
+		r.setRoundTrip(rtt)
+		start := time.Now()
+		require.NoError(t, r.Close(t.Context()))
+		require.Between(t, "duration of Close", time.Since(start), 0, 100*rtt)
+		require.Equal(t, "keys", len(r.nodes[0].Keys()), 0)
+	})
+}
+
+// During the margin, the resource is taken for the next use of the token too.
+func TestMargin_SameToken(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, withMargin, func(t *testing.T, r *rig) {
+		old := r.lockUntilMargin(jobToken)
+		_, err := r.TryLock(t.Context(), "a", jobToken)
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		_, err = r.Resume(t.Context(), "a", old.Token())
+		require.ErrorIs(t, err, redlock.ErrExpired)
+		_, err = r.Lock(t.Context(), "a", jobToken, redlock.WithWait(100*time.Millisecond))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+
+		next, err := r.Lock(t.Context(), "a", jobToken)
+		require.NoError(t, err)
+		require.Equal(t, "time until the next use", time.Since(old.Until()), withMargin.Margin)
+		faketime.Advance(cleanupTime)
+		requirelock.Held(t, next)
+	})
+}
+
+// A pausingLog blocks the goroutine that reports a lost lock, as a pause of the process would.
+type pausingLog time.Duration
+
+func (d pausingLog) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), "lock expired") {
+		faketime.Sleep(time.Duration(d))
+	}
+	return len(line), nil
+}
+
+// After a pause during the margin, the release does not delete the keys of the token's next user.
+func TestMargin_Pause(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, withMargin, func(t *testing.T, r *rig) {
+		other := r.Manager
+		r.Manager = r.newManager(withMargin,
+			redlock.WithLogger(slog.New(slog.NewTextHandler(pausingLog(11*time.Second), nil))))
+		r.lockUntilMargin(jobToken)
+		faketime.Advance(10 * time.Second)
+		next := r.mustLock(other, "a", jobToken)
+		faketime.Advance(cleanupTime)
+		requirelock.Held(t, next)
+	})
+}
+
+// A Detach during the margin fails, but still leaves the keys to a process that resumes the lock.
+func TestMargin_Detach(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, withMargin, bothTokens, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		old := r.lockUntilMargin(opts...)
+		require.ErrorIs(t, old.Detach(), redlock.ErrExpired)
+		resumed, err := r.newManager(withMargin).Resume(t.Context(), "a", old.Token())
+		require.NoError(t, err)
+		faketime.Advance(cleanupTime)
+		requirelock.Held(t, resumed)
+	})
+}
