@@ -139,12 +139,15 @@ func TestOnce_TTL(t *testing.T) {
 	}
 	const s = time.Second
 	simulateEach(t, map[string]scenario{
-		"shortest":      {s / 2, s / 4, redlock.Config{}},
-		"quarter":       {8 * s, 2 * s, redlock.Config{}},
-		"longest":       {time.Hour, 10 * s, redlock.Config{TTL: 30 * s}},
-		"short guard":   {time.Hour, 3 * s, redlock.Config{TTL: 3 * s, RestartGuard: 5 * s}},
-		"Margin":        {time.Hour, 60 * s, redlock.Config{TTL: 60 * s, Margin: 15 * s}},
-		"RenewInterval": {8 * s, 10 * s, redlock.Config{RenewInterval: 3 * s}},
+		"shortest":          {s / 2, s / 4, redlock.Config{}},
+		"quarter":           {8 * s, 2 * s, redlock.Config{}},
+		"longest":           {time.Hour, 10 * s, redlock.Config{TTL: 30 * s}},
+		"short guard":       {time.Hour, 3 * s, redlock.Config{TTL: 3 * s, RestartGuard: 5 * s}},
+		"Margin":            {time.Hour, 60 * s, redlock.Config{TTL: 60 * s, Margin: 15 * s}},
+		"Margin of half":    {time.Hour, 10 * s, redlock.Config{TTL: 60 * s, Margin: 5 * s}},
+		"Margin over half":  {time.Hour, 60 * s, redlock.Config{TTL: 60 * s, Margin: 5*s + time.Millisecond}},
+		"Margin, short TTL": {time.Hour, 10 * s, redlock.Config{TTL: 7 * s, Margin: 6 * s}},
+		"RenewInterval":     {8 * s, 10 * s, redlock.Config{RenewInterval: 3 * s}},
 	}, func(t *testing.T, n *network, c scenario) {
 		once := every(c.period, n.admitted(c.cfg))
 		once.MarkManager = n.manager()

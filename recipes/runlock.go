@@ -39,6 +39,9 @@ func newRunLock(m *redlock.Manager, name string, period time.Duration, opts []re
 	if period > 0 {
 		l.ttl = min(max(period/4, minRunTTL), maxRunTTL)
 	}
+	if ttl, margin := m.Timing(); margin > l.ttl/2 && ttl > l.ttl { // too little validity would remain
+		l.ttl = 0
+	}
 	return l
 }
 

@@ -111,6 +111,16 @@ func ExampleWaitLimit() {
 	// 0s false
 }
 
+func ExampleManager_Timing() {
+	m, err := redlock.New(redlock.Config{Margin: 2 * time.Second})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(context.Background())
+	fmt.Println(m.Timing())
+	// Output: 10s 2s
+}
+
 func ExampleWithAttempts() {
 	// Setup: three in-memory nodes and a holder.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New

@@ -152,6 +152,10 @@ func (m *Manager) Ping(ctx context.Context) error {
 	return nil
 }
 
+// Timing is for packages built on this one, such as recipes, that choose a TTL for their caller. It returns
+// the manager's [Config.TTL] and [Config.Margin], with the defaults applied.
+func (m *Manager) Timing() (ttl, margin time.Duration) { return m.cfg.TTL, m.cfg.Margin }
+
 // Format implements [fmt.Formatter]. It prints the names of the nodes.
 func (m *Manager) Format(f fmt.State, _ rune) {
 	fmt.Fprintf(f, "redlock.Manager{%s}", strings.Join(nodeNames(m.cfg.Nodes), ", "))
