@@ -26,10 +26,11 @@ type fleet struct {
 	t          *testing.T
 	q          *redlocktest.Quorum
 	elected    bool
-	name       string             // of new Electors
-	released   bool               // new instances use the adapter of commit 1fa0f1c
-	jobOptions []gocron.JobOption // of new jobs
-	attempts   int                // Config.Attempts of new instances
+	name       string               // of new Electors
+	released   bool                 // new instances use the adapter of commit 1fa0f1c
+	jobOptions []gocron.JobOption   // of new jobs
+	attempts   int                  // Config.Attempts of new instances
+	lockOpts   []redlock.LockOption // of new instances
 	epoch      time.Time
 	options    []gocron.SchedulerOption // of new instances
 	requests   atomic.Int64             // to all nodes
@@ -153,7 +154,7 @@ func (in *instance) adapter() gocron.SchedulerOption {
 		return in.releasedAdapter()
 	}
 	if in.f.elected {
-		elector, err := gocronredlock.NewElector(in.m, in.f.name)
+		elector, err := gocronredlock.NewElector(in.m, in.f.name, in.f.lockOpts...)
 		require.NoError(in.f.t, err)
 		elector.OnError = func(error) { in.reports.Add(1) }
 		in.shutdown = func() error { return elector.Shutdown(context.Background(), in.s) }
@@ -162,7 +163,7 @@ func (in *instance) adapter() gocron.SchedulerOption {
 		}
 		return elector.Option()
 	}
-	locker, err := gocronredlock.NewLocker(in.m)
+	locker, err := gocronredlock.NewLocker(in.m, in.f.lockOpts...)
 	require.NoError(in.f.t, err)
 	in.shutdown = sync.OnceValue(func() error { return in.s.Shutdown() })
 	in.context = locker.Context

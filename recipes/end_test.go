@@ -1,0 +1,256 @@
+package recipes_test
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+const (
+	endMargin  = 1500 * time.Millisecond
+	endMaxHold = 200 * time.Millisecond
+)
+
+// A holding is a way to hold a lock.
+type holding struct {
+	resource string
+	run      recipe
+	byHand   bool   // the library calls no function
+	mark     string // the resource that records the run, if there is one
+}
+
+var holdings = map[string]holding{
+	"Lock":      {resource: "a", run: byHand, byHand: true},
+	"Do":        {resource: "a", run: inDo},
+	"reader":    {resource: "a", run: asReader},
+	"WithToken": {resource: "a", run: withToken},
+	"Semaphore": {resource: "s:0", run: withPermit},
+	"DoAll":     {resource: "a", run: inGroup},
+	"Election":  {resource: "leader", run: forOneTerm},
+	"Once":      {resource: "job", run: onceAnHour, mark: "job:period"},
+	"Job":       {resource: "job", run: forKey, mark: "job:run:key"},
+}
+
+func byHand(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	lock, err := m.Lock(ctx, "a", opts...)
+	if err != nil {
+		return err
+	}
+	return fn(lock.Context(ctx), lock)
+}
+
+func inDo(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	return m.Do(ctx, "a", fn, opts...)
+}
+
+func asReader(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	return inDo(ctx, m, fn, append(opts, redlock.WithShared())...)
+}
+
+func withToken(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	return inDo(ctx, m, fn, append(opts, redlock.WithToken(rand.Text()))...)
+}
+
+// forOneTerm returns the first error that an election reports.
+func forOneTerm(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	e := recipes.NewElection(m, "leader", opts...)
+	e.OnError = stop
+	err := e.Run(ctx, fn)
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+func onceAnHour(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	return errOf(every(time.Hour, m).Run(ctx, fn, opts...))
+}
+
+func forKey(ctx context.Context, m *redlock.Manager, fn job, opts ...redlock.LockOption) error {
+	return errOf(recipes.Job{Manager: m, Name: "job"}.RunKey(ctx, "key", fn, opts...))
+}
+
+// An ending is a way in which a lock ends.
+type ending struct {
+	end     func(context.Context, *endCase, *redlock.Lock) error // returns in the instant of the end
+	opts    []redlock.LockOption
+	cause   error // of the lock
+	outcome error // of the call that holds the lock, if that differs
+	margin  bool  // the next holder enters when the margin has passed
+}
+
+var endings = map[string]ending{
+	"expiry": {cause: redlock.ErrExpired, margin: true, end: expire},
+	"WithMaxHold": {
+		cause: redlock.ErrExpired, margin: true, opts: []redlock.LockOption{redlock.WithMaxHold(endMaxHold)},
+		end: func(_ context.Context, _ *endCase, lock *redlock.Lock) error {
+			faketime.Sleep(time.Until(lock.Until()))
+			return nil
+		},
+	},
+	"loss found by IsHeld": {cause: redlock.ErrLost, end: func(ctx context.Context, c *endCase, lock *redlock.Lock) error {
+		c.deleteKeys()
+		return errOf(lock.IsHeld(ctx))
+	}},
+	"loss found by Extend": {cause: redlock.ErrLost, end: func(ctx context.Context, c *endCase, lock *redlock.Lock) error {
+		c.deleteKeys()
+		return lock.Extend(ctx, 0)
+	}},
+	"Unlock": {cause: redlock.ErrReleased, end: func(ctx context.Context, _ *endCase, lock *redlock.Lock) error {
+		return lock.Unlock(ctx)
+	}},
+	"Detach": {cause: redlock.ErrReleased, end: func(_ context.Context, c *endCase, lock *redlock.Lock) error {
+		c.deleteKeys() // so that a job that tries again does not take them for an earlier run
+		return lock.Detach()
+	}},
+	"Close": {
+		cause: redlock.ErrReleased, outcome: redlock.ErrClosed,
+		end: func(_ context.Context, c *endCase, _ *redlock.Lock) error { return c.m.Close(context.Background()) },
+	},
+}
+
+// expire lets the validity pass. A renewed lock expires only if the nodes refuse to renew it.
+func expire(_ context.Context, c *endCase, lock *redlock.Lock) error {
+	faketime.Sleep(5 * roundTrip) // until the other locks of a group are acquired
+	c.each(func(node *fakeredis.Node) { node.FailWith("evalsha", "ERR refused") })
+	faketime.Sleep(time.Until(lock.Until()) - time.Nanosecond)
+	c.each(func(node *fakeredis.Node) { node.FailWith("evalsha", "") })
+	faketime.Sleep(time.Nanosecond)
+	return nil
+}
+
+// An endCase is one holding with one ending.
+type endCase struct {
+	*network
+	holding
+	ending
+	m *redlock.Manager
+}
+
+// Nothing starts under a lock that has ended, however it is held and however it ends.
+func TestEnd(t *testing.T) {
+	for holdingName, h := range holdings {
+		for endingName, e := range endings {
+			checks := map[string]func(*endCase){"during the work": (*endCase).duringWork}
+			if !h.byHand {
+				checks["in the Acquired hook"] = (*endCase).whenAcquired
+			}
+			if h.mark != "" && e.outcome != redlock.ErrClosed { // see TestJob_CloseAfterMark
+				checks["after the mark"] = (*endCase).whenMarked
+			}
+			t.Run(holdingName+"/"+endingName, func(t *testing.T) {
+				simulateEach(t, checks, func(_ *testing.T, n *network, check func(*endCase)) {
+					check(&endCase{network: n, holding: h, ending: e})
+				})
+			})
+		}
+	}
+}
+
+func (c *endCase) duringWork() {
+	t := c.t
+	c.m = c.start(redlock.Config{Margin: endMargin}).m
+	var endedAt time.Time
+	err := c.run(timeout(t, time.Minute), c.m, func(ctx context.Context, lock *redlock.Lock) error {
+		derived, cancel := context.WithTimeout(ctx, time.Hour)
+		defer cancel()
+		done := lock.Done()
+		require.NoError(t, ctx.Err())
+		require.NotErrorIs(t, c.end(ctx, c, lock), context.Canceled)
+		endedAt = time.Now()
+
+		// Nothing may wait here. The new context comes before Err, because the timer may not have fired yet.
+		require.ErrorIs(t, context.Cause(lock.Context(t.Context())), c.cause)
+		require.Equal(t, "cause of the function's context", context.Cause(ctx), lock.Err())
+		require.Equal(t, "cause of a derived context", context.Cause(derived), lock.Err())
+		select {
+		case <-done:
+		default:
+			t.Fatal("Done is open although the lock has ended")
+		}
+
+		c.wantOutcome(lock.Extend(derived, 0))
+		c.wantOutcome(lock.ExtendBy(ctx, time.Second))
+		c.wantOutcome(errOf(lock.IsHeld(ctx)))
+		if c.byHand {
+			return lock.Unlock(ctx)
+		}
+		c.wantOutcome(lock.Unlock(ctx))
+		return ctx.Err()
+	}, c.opts...)
+	require.Equal(t, "the function was called", endedAt.IsZero(), false)
+	if !errors.Is(err, redlock.ErrClosed) {
+		require.ErrorIs(t, err, c.cause)
+	}
+	require.NotErrorIs(t, err, context.Canceled)
+	if c.margin {
+		require.NoError(t, errOf(c.manager().Lock(timeout(t, time.Minute), c.resource)))
+		const drift = 102 * time.Millisecond
+		require.Between(t, "time until the next holder", time.Since(endedAt), endMargin, endMargin+drift+10*roundTrip)
+	}
+}
+
+func (c *endCase) whenAcquired() { c.beforeWork(redlock.Hooks{Acquired: c.endAt(c.resource)}) }
+
+func (c *endCase) whenMarked() { c.beforeWork(redlock.Hooks{Released: c.endAt(c.mark)}) }
+
+// endAt returns a hook that ends the lock at each event for resource.
+func (c *endCase) endAt(resource string) func(redlock.LockEvent) {
+	return func(e redlock.LockEvent) {
+		held := c.m.Held()
+		i := slices.IndexFunc(held, func(lock *redlock.Lock) bool { return lock.Resource() == c.resource })
+		if e.Resource == resource && i >= 0 {
+			_ = c.end(c.t.Context(), c, held[i])
+		}
+	}
+}
+
+func (c *endCase) beforeWork(hooks redlock.Hooks) {
+	t := c.t
+	c.m = c.start(redlock.Config{Margin: endMargin}, redlock.WithHooks(hooks)).m
+	err := c.run(timeout(t, time.Minute), c.m, func(_ context.Context, lock *redlock.Lock) error {
+		t.Errorf("the function was called although Err = %v", lock.Err())
+		return errJob
+	}, c.opts...)
+	c.wantOutcome(err)
+	require.NotErrorIs(t, err, redlock.ErrReleaseFailed) // which says that the function has run
+	require.Equal(t, "locks still held", len(c.m.Held()), 0)
+	require.ErrorIs(t, c.run(timeout(t, time.Minute), c.manager(), fail), errJob) // no period is used up
+}
+
+// wantOutcome requires that err says why the lock has ended, and does not look like a shutdown.
+func (c *endCase) wantOutcome(err error) {
+	c.t.Helper()
+	require.ErrorIs(c.t, err, cmp.Or(c.outcome, c.cause))
+	require.NotErrorIs(c.t, err, context.Canceled)
+}
+
+func (c *endCase) deleteKeys() {
+	faketime.Sleep(5 * roundTrip) // until every node has them
+	c.each(func(node *fakeredis.Node) { node.Do("DEL", c.resource) })
+}
+
+// A loss that the function's own Unlock has found is still reported, also when the validity has passed since.
+func TestEnd_LossFoundByUnlock(t *testing.T) {
+	simulateEach(t, holdings, func(t *testing.T, n *network, h holding) {
+		c := &endCase{network: n, holding: h, ending: ending{cause: redlock.ErrLost}}
+		c.wantOutcome(h.run(timeout(t, time.Hour), n.manager(), func(ctx context.Context, lock *redlock.Lock) error {
+			c.deleteKeys()
+			c.wantOutcome(lock.Unlock(ctx))
+			faketime.Sleep(time.Minute)
+			if h.byHand {
+				return lock.Unlock(ctx)
+			}
+			return nil
+		}))
+	})
+}
