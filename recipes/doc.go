@@ -9,6 +9,11 @@
 // Their locks are renewed until they are released, and must have an expiry.
 // [redlock.WithIgnoreReleaseError] applies only to [Job] and [Once].
 //
+// Like [redlock.Manager.Do], the recipes do not call their function under a lock that is known to have
+// ended. [redlock.WithPermits] gives an election several leaders, and lets the runs of a job overlap.
+//
+// A recipe can call [redlock.Hooks] on other goroutines, where its caller cannot recover a panic.
+//
 // During an outage, [LockAll] can take twice as long as [redlock.WithWait] allows.
 // Use the context for a strict limit.
 package recipes

@@ -110,3 +110,16 @@ func TestRecipes_Shared(t *testing.T) {
 		require.ErrorIs(t, inGroup(ctx, n.manager(), fail, shared), errJob)
 	})
 }
+
+// WithPermits gives an election several leaders, and lets the runs of a job overlap.
+func TestRecipes_Permits(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		ctx, two := timeout(t, time.Minute), redlock.WithPermits(2)
+		require.ErrorIs(t, asLeader(ctx, n.manager(), func(context.Context, *redlock.Lock) error {
+			return asLeader(ctx, n.manager(), fail, two)
+		}, two), errJob)
+		require.ErrorIs(t, forKey(ctx, n.manager(), func(context.Context, *redlock.Lock) error {
+			return errOf(recipes.Job{Manager: n.manager(), Name: "job"}.RunKey(ctx, "next", fail, two))
+		}, two), errJob)
+	})
+}
