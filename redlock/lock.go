@@ -156,7 +156,8 @@ func (l *Lock) Unlock(ctx context.Context) error {
 
 // Detach ends the lock in this process but leaves it on the nodes, where it remains until it
 // expires or [Manager.Resume] takes it over. A reader cannot be resumed, so it only expires. If the
-// lock has already ended, Detach returns [Lock.Err].
+// lock has already ended, Detach returns [Lock.Err]. During the margin after [WithMaxHold], it also
+// leaves the keys to expire.
 func (l *Lock) Detach() error {
 	start := time.Now()
 	if !l.Valid() || !l.m.end(l, errDetached) {

@@ -96,15 +96,34 @@ func (d pausingLog) Write(line []byte) (int, error) {
 // After a pause during the margin, the release does not delete the keys of the token's next user.
 func TestMargin_Pause(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, withMargin, func(t *testing.T, r *rig) {
+	forEachCase(t, 3, withMargin, map[string]time.Duration{
+		"long pause":  10 * time.Second,
+		"short pause": 2550 * time.Millisecond, // the keys expire 50ms after the margin
+	}, func(t *testing.T, r *rig, ttl time.Duration) {
 		other := r.Manager
+		untilExpiry := ttl - time.Second
 		r.Manager = r.newManager(withMargin,
-			redlock.WithLogger(slog.New(slog.NewTextHandler(pausingLog(11*time.Second), nil))))
-		r.lockUntilMargin(jobToken)
-		faketime.Advance(10 * time.Second)
+			redlock.WithLogger(slog.New(slog.NewTextHandler(pausingLog(untilExpiry+5*rtt), nil))))
+		r.lockUntilMargin(jobToken, redlock.WithTTL(ttl))
+		faketime.Advance(untilExpiry + rtt)
 		next := r.mustLock(other, "a", jobToken)
 		faketime.Advance(cleanupTime)
 		requirelock.Held(t, next)
+	})
+}
+
+// The keys of a caller-chosen token are released after the margin, whatever has given them their TTL.
+func TestMargin_Resumed(t *testing.T) {
+	t.Parallel()
+	ttls := map[string]time.Duration{"as resumed": time.Hour, "renewed": 5 * time.Second}
+	forEachCase(t, 3, withMargin, ttls, func(t *testing.T, r *rig, ttl time.Duration) {
+		r.setKeys(ttl, ttl, ttl)
+		_, err := r.Resume(t.Context(), "a", "mine", redlock.WithAutoRenew(), redlock.WithMaxHold(time.Minute))
+		require.NoError(t, err)
+		faketime.Advance(time.Minute + withMargin.Margin - 1)
+		r.requireKeys("a", 3)
+		faketime.Advance(1)
+		r.requireKeys("a", 0)
 	})
 }
 

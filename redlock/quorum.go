@@ -145,6 +145,7 @@ func (a *acquisition) awaitMajority(ctx context.Context, l *Lock, start time.Tim
 		t = a.last.Tally()
 	}
 	if t.Won() && before(time.Now(), l.Until()) {
+		l.chosen.noteGrant(start, a.opts.ttl)
 		return nil
 	}
 	return a.explainFailure(ctx, a.last.Votes())

@@ -12,7 +12,8 @@ import (
 // Resume takes over the lock that a majority of the nodes has for resource with the given token.
 // Use it to hand a lock to another process, or to recover one after a restart. The previous holder
 // must have called [Lock.Detach] or exited; otherwise there are two holders. Never resume a lock
-// after Unlock was called on it, even if that failed, because the release may still arrive.
+// after Unlock was called on it, even if that failed, or after it has reached [WithMaxHold], because the
+// release may still arrive.
 //
 // The lock is valid for as long as a majority still has it, minus the clock drift allowance and
 // [Config.Margin]. Resume does not extend it: [WithTTL] applies to later extensions. [WithMaxHold]
@@ -94,6 +95,7 @@ func (a *acquisition) restoreValidity(ctx context.Context, l *Lock, start time.T
 		removeExpiry(l)
 		return check.err
 	}
+	l.chosen.noteGrant(start, min(ttl, m.cfg.maxTTL()))
 	l.lease.until = m.validUntil(l, start, min(ttl, m.cfg.maxTTL()))
 	if !before(time.Now(), l.Until()) {
 		return m.quorumError(ctx, "resume", a.opts.resource, ErrExpired, holders)

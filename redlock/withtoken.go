@@ -108,6 +108,8 @@ type chosenToken struct {
 	m    *Manager
 	lock *Lock
 
+	keysUntil time.Time // before which the keys cannot expire on a majority; guarded by the lease's mutex
+
 	// These belong to the lease's releasing activity.
 	sent       bool        // Unlock has sent a release
 	retirement *retirement // the one in progress, or nil
@@ -222,11 +224,35 @@ func (c *chosenToken) lose(cause error) {
 	c.m.sweeper.add(c)
 }
 
-// releaseExpired releases the keys if the margin has at most just passed. Any later, as after a pause of the
-// process, the token may have its next user.
+// noteGrant records that a majority keeps the keys for ttl from start. The validity does not show that
+// if WithMaxHold limits it. c may be nil.
+func (c *chosenToken) noteGrant(start time.Time, ttl time.Duration) {
+	if c == nil {
+		return
+	}
+	c.lock.lease.mu.Lock()
+	defer c.lock.lease.mu.Unlock()
+	if until := start.Add(ttl - drift(ttl, c.m.cfg.DriftFactor)); until.After(c.keysUntil) {
+		c.keysUntil = until
+	}
+}
+
+// releaseDeadline returns the last moment to send the release of an expired lock: just after the margin,
+// and early enough to arrive before the keys expire.
+func (c *chosenToken) releaseDeadline() time.Time {
+	ls := &c.lock.lease
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	delay := c.m.cfg.timeouts(ls.ttl).Straggler
+	beforeExpiry := c.keysUntil.Sub(ls.until) - min(delay, vote.MaxStragglerWait)
+	return ls.until.Add(min(c.m.cfg.Margin+delay, beforeExpiry))
+}
+
+// releaseExpired releases the keys of an expired lock, or leaves them to expire if it is too late, as after a
+// pause of the process. The token may then have its next user.
 func (c *chosenToken) releaseExpired() {
 	m, l := c.m, c.lock
-	deadline := l.Until().Add(m.cfg.Margin + m.cfg.timeouts(l.lease.ttl).Straggler)
+	deadline := c.releaseDeadline()
 	op := node.Release(l.record)
 	op.TooLate = func() bool { return !before(time.Now(), deadline) }
 	if op.TooLate() {
