@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +29,9 @@ type runLock struct {
 	ttl    time.Duration // the default; 0 for that of the manager
 	opts   []redlock.LockOption
 
-	expired error // of the last call of do whose lock has expired, or nil
+	// These describe the last lock that has expired. Its keys outlast it by the manager's margin.
+	expiredErr error
+	marginEnd  time.Time
 }
 
 func newRunLock(m *redlock.Manager, name string, period time.Duration, opts []redlock.LockOption) *runLock {
@@ -57,11 +58,14 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 		l.ttl = 0
 		return l.do(ctx, wait, fn)
 	}
+	blockedByOwnKeys := !called && isContended(err) && ctx.Err() == nil && time.Now().Before(l.marginEnd)
 	switch {
 	case errors.Is(err, redlock.ErrExpired):
-		l.expired = err
-	case !called && isContended(err) && ctx.Err() == nil:
-		return cmp.Or(l.expired, err) // its own keys outlast it by the margin, and are not those of an earlier run
+		_, margin := l.m.Timing()
+		l.expiredErr = err
+		l.marginEnd = time.Now().Add(margin)
+	case blockedByOwnKeys: // and not by an earlier run
+		return l.expiredErr
 	}
 	return err
 }
