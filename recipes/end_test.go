@@ -98,18 +98,18 @@ var endings = map[string]ending{
 		},
 	},
 	"loss found by IsHeld": {cause: redlock.ErrLost, end: func(ctx context.Context, c *endCase, lock *redlock.Lock) error {
-		c.deleteKeys()
+		c.deleteKeys(lock)
 		return errOf(lock.IsHeld(ctx))
 	}},
 	"loss found by Extend": {cause: redlock.ErrLost, end: func(ctx context.Context, c *endCase, lock *redlock.Lock) error {
-		c.deleteKeys()
+		c.deleteKeys(lock)
 		return lock.Extend(ctx, 0)
 	}},
 	"Unlock": {cause: redlock.ErrReleased, end: func(ctx context.Context, _ *endCase, lock *redlock.Lock) error {
 		return lock.Unlock(ctx)
 	}},
 	"Detach": {cause: redlock.ErrReleased, end: func(_ context.Context, c *endCase, lock *redlock.Lock) error {
-		c.deleteKeys() // so that a job that tries again does not take them for an earlier run
+		c.deleteKeys(lock) // so that a job that tries again does not take them for an earlier run
 		return lock.Detach()
 	}},
 	"Close": {
@@ -120,11 +120,12 @@ var endings = map[string]ending{
 
 // expire lets the validity pass. A renewed lock expires only if the nodes refuse to renew it.
 func expire(_ context.Context, c *endCase, lock *redlock.Lock) error {
-	faketime.Sleep(5 * roundTrip) // until the other locks of a group are acquired
+	c.settle(lock)
 	c.each(func(node *fakeredis.Node) { node.FailWith("evalsha", "ERR refused") })
-	faketime.Sleep(time.Until(lock.Until()) - time.Nanosecond)
-	c.each(func(node *fakeredis.Node) { node.FailWith("evalsha", "") })
-	faketime.Sleep(time.Nanosecond)
+	faketime.Sleep(time.Until(lock.Until()))
+	time.AfterFunc(roundTrip/2-time.Nanosecond, func() { // after the last renewal, and before what is sent from now on
+		c.each(func(node *fakeredis.Node) { node.FailWith("evalsha", "") })
+	})
 	return nil
 }
 
@@ -234,8 +235,16 @@ func (c *endCase) wantOutcome(err error) {
 	require.NotErrorIs(c.t, err, context.Canceled)
 }
 
-func (c *endCase) deleteKeys() {
-	faketime.Sleep(5 * roundTrip) // until every node has them
+// settle returns when every node has the lock, and no renewal is due soon. The first one comes at a random time.
+func (c *endCase) settle(lock *redlock.Lock) {
+	if err := lock.Extend(c.t.Context(), 0); err != nil {
+		c.t.Errorf("Extend = %v, want nil", err)
+	}
+	faketime.Sleep(5 * roundTrip)
+}
+
+func (c *endCase) deleteKeys(lock *redlock.Lock) {
+	c.settle(lock)
 	c.each(func(node *fakeredis.Node) { node.Do("DEL", c.resource) })
 }
 
@@ -244,7 +253,7 @@ func TestEnd_LossFoundByUnlock(t *testing.T) {
 	simulateEach(t, holdings, func(t *testing.T, n *network, h holding) {
 		c := &endCase{network: n, holding: h, ending: ending{cause: redlock.ErrLost}}
 		c.wantOutcome(h.run(timeout(t, time.Hour), n.manager(), func(ctx context.Context, lock *redlock.Lock) error {
-			c.deleteKeys()
+			c.deleteKeys(lock)
 			c.wantOutcome(lock.Unlock(ctx))
 			faketime.Sleep(time.Minute)
 			if h.byHand {
