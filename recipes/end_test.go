@@ -145,7 +145,7 @@ func TestEnd(t *testing.T) {
 			if !h.byHand {
 				checks["in the Acquired hook"] = (*endCase).whenAcquired
 			}
-			if h.mark != "" && e.outcome != redlock.ErrClosed { // see TestJob_CloseAfterMark
+			if h.mark != "" {
 				checks["after the mark"] = (*endCase).whenMarked
 			}
 			t.Run(holdingName+"/"+endingName, func(t *testing.T) {
@@ -200,9 +200,19 @@ func (c *endCase) duringWork() {
 	}
 }
 
-func (c *endCase) whenAcquired() { c.beforeWork(redlock.Hooks{Acquired: c.endAt(c.resource)}) }
+func (c *endCase) whenAcquired() {
+	c.beforeWork(redlock.Hooks{Acquired: c.endAt(c.resource)})
+	c.wantRunElsewhere()
+}
 
-func (c *endCase) whenMarked() { c.beforeWork(redlock.Hooks{Released: c.endAt(c.mark)}) }
+func (c *endCase) whenMarked() {
+	err := c.beforeWork(redlock.Hooks{Released: c.endAt(c.mark)})
+	if c.outcome == redlock.ErrClosed { // a closed manager cannot remove the mark
+		require.ErrorContains(c.t, err, `release "`+c.mark+`"`)
+		require.NoError(c.t, c.manager().ForceUnlock(c.t.Context(), c.mark))
+	}
+	c.wantRunElsewhere()
+}
 
 // endAt returns a hook that ends the lock at each event for resource.
 func (c *endCase) endAt(resource string) func(redlock.LockEvent) {
@@ -215,7 +225,7 @@ func (c *endCase) endAt(resource string) func(redlock.LockEvent) {
 	}
 }
 
-func (c *endCase) beforeWork(hooks redlock.Hooks) {
+func (c *endCase) beforeWork(hooks redlock.Hooks) error {
 	t := c.t
 	c.m = c.start(redlock.Config{Margin: endMargin}, redlock.WithHooks(hooks)).m
 	err := c.run(timeout(t, time.Minute), c.m, func(_ context.Context, lock *redlock.Lock) error {
@@ -225,7 +235,13 @@ func (c *endCase) beforeWork(hooks redlock.Hooks) {
 	c.wantOutcome(err)
 	require.NotErrorIs(t, err, redlock.ErrReleaseFailed) // which says that the function has run
 	require.Equal(t, "locks still held", len(c.m.Held()), 0)
-	require.ErrorIs(t, c.run(timeout(t, time.Minute), c.manager(), fail), errJob) // no period is used up
+	return err
+}
+
+// wantRunElsewhere requires that the resource becomes free, and that no period is used up.
+func (c *endCase) wantRunElsewhere() {
+	c.t.Helper()
+	require.ErrorIs(c.t, c.run(timeout(c.t, time.Minute), c.manager(), fail), errJob)
 }
 
 // wantOutcome requires that err says why the lock has ended, and does not look like a shutdown.

@@ -277,8 +277,7 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock) error {
 	case err != nil:
 		return err
 	case ctx.Err() != nil:
-		_ = mark.Unlock(ctx)
-		return ctx.Err()
+		return t.marker.withdraw(ctx, mark, ctx.Err())
 	}
 	if err := t.marker.detach(mark); err != nil {
 		return err

@@ -25,9 +25,10 @@ const unmarkTimeout = time.Second
 type marker struct {
 	m        *redlock.Manager
 	resource string
-	inDoubt  bool // an attempt has failed, and its keys must not be taken for somebody else's mark
-	foreign  bool // that attempt has found somebody else's mark, but not on a majority
-	stuck    bool // the mark of a run that has not started could not be removed
+	inDoubt  bool          // an attempt has failed, and its keys must not be taken for somebody else's mark
+	foreign  bool          // that attempt has found somebody else's mark, but not on a majority
+	stuck    bool          // the mark of a run that has not started could not be removed
+	detached *redlock.Lock // the mark, once it is left to expire
 }
 
 func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock, error) {
@@ -53,36 +54,47 @@ func (k *marker) settle(ctx context.Context) {
 
 // detach leaves the mark to expire. It fails if the mark has ended, for example because Close has released it.
 func (k *marker) detach(mark *redlock.Lock) error {
+	if k.detached == mark {
+		return nil
+	}
 	if err := mark.Detach(); err != nil {
 		return fmt.Errorf("recipes: mark %q: %w", k.resource, err)
 	}
+	k.detached = mark
 	return nil
 }
 
-// run calls fn for a mark that has been detached, and removes the mark if fn has not started the run.
-func (k *marker) run(ctx context.Context, detached *redlock.Lock, fn func() error) error {
+// run calls fn after detach, and removes the mark if fn has not started the run.
+func (k *marker) run(ctx context.Context, mark *redlock.Lock, fn func() error) error {
 	err := fn()
 	if errors.Is(err, ErrNotStarted) {
-		return k.withdraw(ctx, detached, err)
+		if failure := k.remove(ctx, mark); failure != nil {
+			return fmt.Errorf("%w: %w", k.nameIn(err), failure)
+		}
 	}
 	return err
 }
 
-// withdraw removes the mark of a run that has not started because of cause. It returns cause, and names the
-// mark if that remains.
+// withdraw removes the mark of a run whose function was not called because of cause. It returns cause, and
+// names the mark if that may remain.
 func (k *marker) withdraw(ctx context.Context, mark *redlock.Lock, cause error) error {
-	if failure := k.remove(ctx, mark); failure != nil {
+	if k.detached != mark {
+		_ = mark.Unlock(ctx) // on failure, the manager retries
+		return cause
+	}
+	if err := k.remove(ctx, mark); err != nil && !errors.Is(err, redlock.ErrNotHeld) {
 		k.stuck = true
-		return fmt.Errorf("%w; to repeat the run, release %q: %w", cause, k.resource, failure)
+		return k.nameIn(cause)
 	}
 	return cause
 }
 
-// remove releases a mark, even if it has been detached or ctx is done.
+func (k *marker) nameIn(err error) error {
+	return fmt.Errorf("%w; to repeat the run, release %q", err, k.resource)
+}
+
+// remove releases a detached mark, even if ctx is done.
 func (k *marker) remove(ctx context.Context, mark *redlock.Lock) error {
-	if mark.Valid() {
-		return mark.Unlock(ctx)
-	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unmarkTimeout)
 	defer cancel()
 	resumed, err := k.m.Resume(ctx, k.resource, mark.Token())

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/redlock-go/redlock/redlock"
@@ -37,7 +36,7 @@ type Once struct {
 // wait through an outage, for a third of the period at most, after which another caller's mark may be gone.
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
-// The mark can remain if the nodes are down or the manager has been closed.
+// If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
 //
@@ -56,7 +55,7 @@ func (o Once) Do(
 }
 
 // Run is like Do, but returns [ErrBlocked] if it skips the period because the previous run is still in
-// progress. Only the first caller of the period learns that.
+// progress. Only the first caller of the period learns that, because the period stays marked.
 func (o Once) Run(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
@@ -127,12 +126,13 @@ func (o Once) run(
 	fn func(context.Context, *redlock.Lock) error, opts []redlock.LockOption,
 ) (ran bool, err error) {
 	runLock := newRunLock(o.Manager, o.Name, o.Period, opts)
-	detach := sync.OnceValue(func() error {
-		if err := o.marker().detach(mark); !errors.Is(err, redlock.ErrExpired) { // it is meant to expire
+	k := o.marker()
+	detach := func() error {
+		if err := k.detach(mark); !errors.Is(err, redlock.ErrExpired) { // it is meant to expire
 			return err
 		}
 		return nil
-	})
+	}
 	job := func(ctx context.Context, lock *redlock.Lock) error {
 		if err := detach(); err != nil {
 			return err
@@ -141,7 +141,7 @@ func (o Once) run(
 			return ctx.Err() // Do reports why the lock has canceled ctx
 		}
 		ran = true
-		return o.marker().run(ctx, mark, func() error { return fn(ctx, lock) })
+		return k.run(ctx, mark, func() error { return fn(ctx, lock) })
 	}
 	err = runLock.do(ctx, 0, job)
 	if ran {
@@ -150,8 +150,7 @@ func (o Once) run(
 	limit, given := redlock.WaitLimit(opts...)
 	wait := limit - time.Since(start)
 	if awaitsNodes := wait > 0 && isOutage(err); !isContended(err) && !awaitsNodes {
-		_ = o.marker().remove(ctx, mark) // on failure, it expires
-		return false, err
+		return false, k.withdraw(ctx, mark, err)
 	}
 	if err := detach(); err != nil {
 		return false, err
@@ -164,7 +163,7 @@ func (o Once) run(
 	}
 	stillRunning := isContended(err) && ctx.Err() == nil
 	if !ran && !stillRunning {
-		_ = o.marker().remove(ctx, mark) // on failure, it expires
+		return false, k.withdraw(ctx, mark, err)
 	}
 	return ran, err
 }
