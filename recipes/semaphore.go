@@ -12,7 +12,8 @@ const maxPermits = 1024
 //
 // Each permit is a lock of its own, from "name:0" to "name:n-1". A counter on each node would be
 // unsafe: with two permits on the nodes A, B and C, three holders could have AB, BC and AC.
-// Fencing tokens are therefore ordered only for each permit.
+//
+// Fencing tokens are ordered only for each permit.
 type Semaphore struct {
 	m       *redlock.Manager
 	name    string

@@ -10,7 +10,7 @@ import (
 //
 // Acquired, Refused, Waited, Extended and Released run on the goroutine of the call that they
 // report, just before it returns. If one panics, a newly acquired lock is released and the panic
-// reaches the caller. Package recipes makes some calls on other goroutines, where its caller cannot recover it.
+// reaches the caller. In package recipes, that caller can be another goroutine than yours.
 //
 // The other hooks, and Released for locks that Close releases, run in order on one background
 // goroutine. A slow hook delays later events, but no lock. Renewed events are dropped while 1,000

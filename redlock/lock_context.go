@@ -20,6 +20,9 @@ func (l *Lock) Done() <-chan struct{} {
 // returns [Lock.Err]. Once [Lock.Valid] has returned false, every context of the lock is canceled. If
 // the lock has already ended, Context returns a canceled context.
 //
+// If the lock's end has canceled the context of Extend, IsHeld or Unlock, an error that says why the lock has
+// ended does not match [context.Canceled]. A loss therefore does not look like a shutdown.
+//
 // Each call keeps memory until the lock ends or parent is done, so call it once, outside any loop.
 func (l *Lock) Context(parent context.Context) context.Context {
 	// Canceling a context calls methods of its parent, which may use the lock. The lease cancels under

@@ -29,8 +29,8 @@ import (
 //
 // The methods of Manager and [Lock] that take a context return a *[ConfigError] for an invalid
 // argument, and [ErrClosed] after [Manager.Close]. If the context is done, any other error of
-// theirs also matches the context's error. The exception is an error that says why a lock has ended,
-// if that end has canceled the context; see [Lock.Context]. The context bounds the call, never the lock.
+// theirs also matches the context's error. [Lock.Context] describes the one exception. The context
+// bounds the call, never the lock.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
 	createdAt time.Time
