@@ -88,6 +88,14 @@ func (s *sentinelResolver) Watch(ctx context.Context, address string) error {
 	}
 }
 
+// NoMaster replaces the connection to a single address, behind which another Sentinel may know better. While
+// there is a master, the connection stays: every process would otherwise meet a stale Sentinel sooner or later.
+func (s *sentinelResolver) NoMaster() {
+	if len(s.sentinels) == 1 {
+		s.sentinels[0].Reconnect()
+	}
+}
+
 func (s *sentinelResolver) Close() {
 	for _, sentinel := range s.sentinels {
 		sentinel.Close()

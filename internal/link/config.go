@@ -57,6 +57,9 @@ type Resolver interface {
 	// Watch returns an error as soon as address is out of date, or nil when ctx is done.
 	Watch(ctx context.Context, address string) error
 
+	// NoMaster reports that an attempt to connect has found no master, at the resolved address or for lack of one.
+	NoMaster()
+
 	// Close releases the resolver's connections.
 	Close()
 }

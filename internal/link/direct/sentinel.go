@@ -60,6 +60,16 @@ func (s *Sentinel) NotifyFailover(c chan<- struct{}) (stop func()) {
 	return func() { s.transport.Unsubscribe([]string{channel}) }
 }
 
+// Reconnect makes the next lookup use a new connection. It spares one that is still unused, or owes a reply.
+func (s *Sentinel) Reconnect() {
+	d := s.transport
+	d.mu.Lock()
+	defer d.mu.UnlockAndRun()
+	if c := d.conn; c != nil && c.replied && len(c.inFlight) == 0 {
+		c.end(link.ErrClosed)
+	}
+}
+
 // Close closes the connection.
 func (s *Sentinel) Close() { s.transport.Close() }
 

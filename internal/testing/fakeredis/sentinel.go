@@ -29,7 +29,7 @@ func (nt *Net) StartSentinel(t testing.TB, address, master string) *Sentinel {
 	return s
 }
 
-// SetMaster changes the report, and does not announce that.
+// SetMaster changes the report, and does not announce that. Without an address, s does not know the master.
 func (s *Sentinel) SetMaster(address string, epoch int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,6 +62,10 @@ func (s *Sentinel) Reply(c Command) (a Action) {
 	case c.Name != "SENTINEL":
 	case strings.EqualFold(c.Args[0], "SENTINELS"):
 		a.Reply = array()
+	case s.master == "" && strings.EqualFold(c.Args[0], "MASTER"):
+		a.Reply = "-ERR No such master with that name\r\n"
+	case s.master == "":
+		a.Reply = "*-1\r\n"
 	case !strings.EqualFold(c.Args[0], "MASTER"):
 		a.Reply = array(strings.Split(s.master, ":")...)
 	case s.hidesEpoch:
