@@ -217,3 +217,38 @@ func TestElection_Invalid(t *testing.T) {
 
 // Run calls the leader's function as Manager.Do does.
 func TestElection_Callback(t *testing.T) { testCallback(t, asLeader) }
+
+// Sentinels that have forgotten the master are an outage. A name that has never worked ends Run.
+func TestElection_EmptySentinels(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		master := n.nodes[0]
+		node := redlock.Node{
+			Sentinels: []string{"s1:26379", "s2:26379", "s3:26379"}, Master: fakeredis.MasterName, Dialer: n.net.DialContext,
+		}
+		var sentinels []*fakeredis.Sentinel
+		for _, address := range node.Sentinels {
+			sentinels = append(sentinels, n.net.StartSentinel(t, address, ""))
+		}
+		report := func(address string, epoch int) {
+			for _, s := range sentinels {
+				s.SetMaster(address, epoch)
+				s.KillClients()
+			}
+			master.KillClients()
+			faketime.Sleep(15 * time.Second)
+		}
+		m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}})
+		require.NoError(t, err)
+		t.Cleanup(func() { m.Close(t.Context()) })
+		e := recipes.NewElection(m, "leader")
+		requirelock.ConfigError(t, e.Run(timeout(t, 3*time.Second), fail), "nodes[0].master")
+
+		report(master.Address(), 7)
+		campaign(t, e, work(time.Hour))
+		report("", 0)
+		faketime.Sleep(time.Minute) // longer than a failover may take
+		require.Equal(t, "IsLeader without a master", e.IsLeader(), false)
+		report(master.Address(), 0)
+		require.Equal(t, "IsLeader", e.IsLeader(), true)
+	})
+}

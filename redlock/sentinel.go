@@ -33,6 +33,7 @@ type sentinelResolver struct {
 	addresses []string
 	sentinels []*direct.Sentinel
 	epoch     atomic.Uint64 // of the last accepted report
+	resolved  atomic.Bool   // at any time, which shows that the name is right
 }
 
 // A sentinelReport is one Sentinel's reply.
@@ -64,6 +65,7 @@ func (s *sentinelResolver) Resolve(ctx context.Context) (string, error) {
 		return "", s.newError(reports)
 	}
 	s.epoch.Store(master.Epoch)
+	s.resolved.Store(true)
 	return master.Address, nil
 }
 
@@ -154,7 +156,8 @@ func (s *sentinelResolver) newError(reports []sentinelReport) error {
 		if r.err == nil {
 			r.err = fmt.Errorf("reports %s, the master before a failover", r.Address)
 		}
-		if fault, ok := errors.AsType[*link.Fault](r.err); ok && setting == "" {
+		forgotten := errors.Is(r.err, direct.ErrUnknownMaster) && s.resolved.Load() // as after a restart without data
+		if fault, ok := errors.AsType[*link.Fault](r.err); ok && !forgotten && setting == "" {
 			setting = cmp.Or(fault.Setting, "sentinels")
 		}
 		reasons[i] = s.addresses[i] + " " + r.err.Error()

@@ -17,6 +17,9 @@ type Master struct {
 	Epoch   uint64 // the configuration epoch; 0 if there was no failover or an ACL hides it
 }
 
+// ErrUnknownMaster means that a Sentinel monitors no master of the requested name.
+var ErrUnknownMaster error = &link.Fault{Setting: "master", Problem: "does not know it"}
+
 // NewSentinel returns a Sentinel that connects on first use.
 func NewSentinel(cfg link.Config) *Sentinel {
 	transport := New(cfg, nopHandler{}, new(link.Mutex))
@@ -42,7 +45,7 @@ func masterAddress(r *link.Result) (string, error) {
 	case r.Err != nil:
 		return "", r.Err
 	case r.Reply.Null:
-		return "", &link.Fault{Setting: "master", Problem: "does not know it"}
+		return "", ErrUnknownMaster
 	case r.Reply.HasCode("unknown command"):
 		return "", &link.Fault{Problem: "is not a Sentinel"}
 	case r.Reply.Kind == link.KindError:
