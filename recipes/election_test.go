@@ -252,3 +252,26 @@ func TestElection_EmptySentinels(t *testing.T) {
 		require.Equal(t, "IsLeader", e.IsLeader(), true)
 	})
 }
+
+// A candidate that waits from one failover to the next does not take them for one that never ends.
+func TestElection_TwoFailovers(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		leader := n.hold("leader")
+		e := recipes.NewElection(n.manager(), "leader")
+		errs := errorsOf(e)
+		campaign(t, e, work(time.Hour))
+		for range 2 {
+			n.each((*fakeredis.Node).Demote)
+			faketime.Sleep(6 * time.Second)
+			n.each(func(node *fakeredis.Node) { node.SetRole("master") })
+			faketime.Sleep(time.Minute)
+			require.ErrorIs(t, require.Receive(t, "OnError", errs), redlock.ErrNoQuorum)
+			for len(errs) > 0 {
+				require.ErrorIs(t, <-errs, redlock.ErrNoQuorum)
+			}
+		}
+		require.NoError(t, leader.Unlock(t.Context()))
+		faketime.Sleep(10 * roundTrip)
+		require.Equal(t, "IsLeader", e.IsLeader(), true)
+	})
+}

@@ -2,10 +2,8 @@ package recipes
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -28,28 +26,5 @@ func TestFields_TTL(t *testing.T) {
 		require.ErrorAs[*redlock.ConfigError](t, err)
 		_, rejected := ttlError(err)
 		require.Equal(t, "ttlError for "+name, rejected, c.rejected)
-	}
-}
-
-// namesNodeSetting tells a wrong setting from a server that has the wrong role.
-func TestFields_NodeSetting(t *testing.T) {
-	for name, c := range map[string]struct {
-		fault func(*fakeredis.Node)
-		want  bool
-	}{
-		"password": {func(server *fakeredis.Node) { server.SetPassword("secret") }, true},
-		"ACL":      {func(server *fakeredis.Node) { server.Deny("set") }, true},
-		"replica":  {(*fakeredis.Node).Demote, false},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			network := fakeredis.NewNet()
-			c.fault(network.Start(t, "10.0.0.1:6379"))
-			m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: network.DialContext}}})
-			require.NoError(t, err)
-			defer m.Close(t.Context())
-			_, err = m.TryLock(t.Context(), "a")
-			bad := require.ErrorAs[*redlock.ConfigError](t, err)
-			require.Equal(t, "namesNodeSetting for "+name, namesNodeSetting(bad), c.want)
-		})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -211,7 +212,7 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 			break
 		}
 	}
-	if t.mayRetry(ctx, err) && isContended(err) && !t.marker.inDoubt {
+	if t.mayRetry(ctx, err) && failure.IsContended(err) && !t.marker.inDoubt {
 		return cmp.Or(t.checkMark(ctx), blocked(t.lock.name))
 	}
 	return err
@@ -219,7 +220,7 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 
 func (t *trigger) mayRetry(ctx context.Context, err error) bool {
 	marked := t.ran || t.ranElsewhere || t.marker.stuck
-	return !marked && ctx.Err() == nil && (isContended(err) || isOutage(err))
+	return !marked && ctx.Err() == nil && (failure.IsContended(err) || failure.IsOutage(err))
 }
 
 // await waits for the run lock, but only for as long as the run has not started elsewhere.

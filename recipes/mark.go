@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -38,7 +39,7 @@ func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock,
 	}
 	mark, err := k.m.Lock(ctx, k.resource, redlock.WithTTL(ttl), redlock.WithWait(wait), unlimitedAttempts,
 		redlock.WithOwnerNote(MarkNote))
-	if fatal, _ := classify(err); err != nil && !fatal && !errors.Is(err, redlock.ErrTaken) {
+	if err != nil && failure.Classify(err) != failure.Permanent && !errors.Is(err, redlock.ErrTaken) {
 		votes, voted := errors.AsType[*redlock.QuorumError](err)
 		k.foreign = k.foreign || !k.inDoubt && voted && votes.No > 0
 		k.inDoubt = true
@@ -68,8 +69,8 @@ func (k *marker) detach(mark *redlock.Lock) error {
 func (k *marker) run(ctx context.Context, mark *redlock.Lock, fn func() error) error {
 	err := fn()
 	if errors.Is(err, ErrNotStarted) {
-		if failure := k.remove(ctx, mark); failure != nil {
-			return fmt.Errorf("%w: %w", k.nameIn(err), failure)
+		if removeErr := k.remove(ctx, mark); removeErr != nil {
+			return fmt.Errorf("%w: %w", k.nameIn(err), removeErr)
 		}
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -75,14 +76,14 @@ func (o Once) Run(
 	start := time.Now()
 	wait, _ := redlock.WaitLimit(opts...)
 	mark, err := o.mark(ctx, start.Add(min(wait, o.Period/3)))
-	if isContended(err) {
+	if failure.IsContended(err) {
 		return false, ctx.Err()
 	}
 	if err != nil {
 		return false, err
 	}
 	ran, err = o.run(ctx, start, mark, fn, opts)
-	if !ran && isContended(err) {
+	if !ran && failure.IsContended(err) {
 		return false, cmp.Or(ctx.Err(), blocked(o.Name))
 	}
 	return ran && !errors.Is(err, ErrNotStarted), err
@@ -93,11 +94,11 @@ func (o Once) mark(ctx context.Context, deadline time.Time) (*redlock.Lock, erro
 	k := o.marker()
 	ttl := o.Period - o.Period/3
 	mark, err := k.acquire(ctx, ttl)
-	for !isContended(err) && isOutage(err) && pause(ctx, min(retryDelay, time.Until(deadline))) &&
+	for !failure.IsContended(err) && failure.IsOutage(err) && pause(ctx, min(retryDelay, time.Until(deadline))) &&
 		time.Now().Before(deadline) {
 		mark, err = k.acquire(ctx, ttl)
 	}
-	if isContended(err) && removeLongerMark(ctx, k, ttl) {
+	if failure.IsContended(err) && removeLongerMark(ctx, k, ttl) {
 		mark, err = k.acquire(ctx, ttl)
 	}
 	if bad, rejected := ttlError(err); rejected {
@@ -149,7 +150,7 @@ func (o Once) run(
 	}
 	limit, given := redlock.WaitLimit(opts...)
 	wait := limit - time.Since(start)
-	if awaitsNodes := wait > 0 && isOutage(err); !isContended(err) && !awaitsNodes {
+	if awaitsNodes := wait > 0 && failure.IsOutage(err); !failure.IsContended(err) && !awaitsNodes {
 		return false, k.withdraw(ctx, mark, err)
 	}
 	if err := detach(); err != nil {
@@ -161,7 +162,7 @@ func (o Once) run(
 	if wait > 0 {
 		err = runLock.do(ctx, wait, job)
 	}
-	stillRunning := isContended(err) && ctx.Err() == nil
+	stillRunning := failure.IsContended(err) && ctx.Err() == nil
 	if !ran && !stillRunning {
 		return false, k.withdraw(ctx, mark, err)
 	}

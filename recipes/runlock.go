@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -58,7 +59,7 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 		l.ttl = 0
 		return l.do(ctx, wait, fn)
 	}
-	blockedByOwnKeys := !called && isContended(err) && ctx.Err() == nil && time.Now().Before(l.marginEnd)
+	blockedByOwnKeys := !called && failure.IsContended(err) && ctx.Err() == nil && time.Now().Before(l.marginEnd)
 	switch {
 	case errors.Is(err, redlock.ErrExpired):
 		_, margin := l.m.Timing()
@@ -82,12 +83,6 @@ func (l *runLock) crashWait(ctx context.Context) time.Duration {
 		return max(longest, maxRunTTL) * 3 / 2
 	}
 	return min(longest*3/2, l.period/2)
-}
-
-// isOutage reports whether a call has failed for a reason that may pass, such as a failover.
-func isOutage(err error) bool {
-	fatal, _ := classify(err)
-	return !fatal && (errors.Is(err, redlock.ErrNoQuorum) || errors.Is(err, redlock.ErrNotHeld))
 }
 
 const (

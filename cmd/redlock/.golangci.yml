@@ -16,6 +16,9 @@ linters:
     depguard:
       rules:
         command:
+          list-mode: lax
+          allow:
+            - github.com/redlock-go/redlock/internal/failure
           deny:
             - pkg: github.com/redlock-go/redlock/internal
               desc: the command uses only the public API

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -27,37 +28,51 @@ const (
 )
 
 // standBy waits without a limit. Once a quorum has replied, the addresses are known to be right, so
-// it waits through outages too.
+// it waits through outages and failovers too.
 func (r *runner) standBy(ctx context.Context, m *redlock.Manager) error {
 	err := r.firstContact(ctx, m)
-	if r.outcome != nil || !isContended(err) {
+	if r.outcome != nil || !failure.IsContended(err) {
 		return err
 	}
-	for reported := false; ; reported = true {
-		// WithWait would also wait through rejected credentials. This call fails after a second or more.
-		err = m.Do(ctx, r.name, r.execute, r.flags.lockOptions()...)
-		if r.outcome != nil || ctx.Err() != nil || !isOutage(err) {
+	var failures failure.History
+	for reported := false; ; {
+		// A long WithWait would also wait through rejected credentials. Without one, Do fails after a second or more.
+		opts := r.flags.lockOptions()
+		if failures.InFailover() {
+			pause(ctx, contactRetry)
+			opts = append(opts, redlock.WithWait(0))
+		}
+		err = m.Do(ctx, r.name, r.execute, opts...)
+		switch {
+		case r.outcome != nil || ctx.Err() != nil || failures.IsFatal(err):
 			return err
-		}
-		if !reported {
+		case failure.IsContended(err):
+		case !errors.Is(err, redlock.ErrNoQuorum):
+			return err
+		case !reported:
 			logf("%v; still waiting", err)
+			reported = true
 		}
+	}
+}
+
+// pause reports whether d has passed before ctx is done.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
 // firstContact repeats single attempts until a quorum replies or contactTimeout has passed.
 func (r *runner) firstContact(ctx context.Context, m *redlock.Manager) error {
 	start := time.Now()
-	ticker := time.NewTicker(contactRetry)
-	defer ticker.Stop()
 	for {
 		err := m.Do(ctx, r.name, r.execute, r.flags.lockOptions(redlock.WithWait(0))...)
-		if r.outcome != nil || isContended(err) || !isOutage(err) || time.Since(start) >= contactTimeout {
-			return err
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		down := errors.Is(err, redlock.ErrNoQuorum) && failure.Classify(err) == failure.Transient && !failure.IsContended(err)
+		if r.outcome != nil || !down || time.Since(start) >= contactTimeout || !pause(ctx, contactRetry) {
 			return err
 		}
 	}
@@ -77,31 +92,6 @@ func (r *runner) within(ctx context.Context, m *redlock.Manager, limit time.Dura
 	if r.outcome == nil && cutShort {
 		return first
 	}
+	r.endedInFailover = failure.IsContended(first) && failure.Classify(err) == failure.Suspect
 	return err
-}
-
-// isOutage reports whether a quorum is missing and can return without a change of configuration.
-func isOutage(err error) bool { return errors.Is(err, redlock.ErrNoQuorum) && !isMisconfigured(err) }
-
-// isMisconfigured reports whether only a change of configuration can help. It ignores the errors of a minority.
-func isMisconfigured(err error) bool {
-	votes, voted := errors.AsType[*redlock.QuorumError](err)
-	var failures interface{ WrappedErrors() []error }
-	if !voted || !errors.As(err, &failures) {
-		return errors.As(err, new(*redlock.ConfigError))
-	}
-	usable := votes.Total
-	for _, failure := range failures.WrappedErrors() {
-		if errors.As(failure, new(*redlock.ConfigError)) {
-			usable--
-		}
-	}
-	return usable <= votes.Total/2
-}
-
-// isContended reports whether someone else has the lock. With a node down, that can be ErrNoQuorum
-// although a majority has replied.
-func isContended(err error) bool {
-	votes, ok := errors.AsType[*redlock.QuorumError](err)
-	return errors.Is(err, redlock.ErrTaken) || ok && votes.No > 0 && votes.Yes+votes.No > votes.Total/2
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/redlock-go/redlock/cmd/redlock/internal/job"
+	"github.com/redlock-go/redlock/internal/failure"
 )
 
 // Exit statuses. Those from 64 on follow sysexits.h.
@@ -32,7 +33,7 @@ func withStatus(code int, cause error) error {
 
 // managerError gives an error of the library its exit status.
 func managerError(err error) error {
-	if isMisconfigured(err) {
+	if failure.Classify(err) != failure.Transient {
 		return withStatus(statusConfig, err)
 	}
 	return withStatus(statusUnavailable, err)

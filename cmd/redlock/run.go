@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/cmd/redlock/internal/job"
+	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -30,6 +31,8 @@ type runner struct {
 	waitNotice *time.Timer
 	checkKey   func()     // warns of a collision with the application's data, at most once
 	outcome    *exitError // nil until the command has run
+
+	endedInFailover bool // the time of -w has run out on nodes that had worked
 }
 
 func (r *runner) run(ctx context.Context) error {
@@ -158,9 +161,11 @@ func (r *runner) conclude(ctx context.Context, err error) error {
 		return withStatus(r.flags.schedule.skipStatus, nil)
 	case err == nil:
 		r.reportSkip("%q has already run in this period", r.name)
-	case isContended(err) && !r.flags.schedule.given():
+	case failure.IsContended(err) && !r.flags.schedule.given():
 		r.reportConflict()
 		r.checkKey()
+	case r.endedInFailover:
+		return withStatus(statusUnavailable, err)
 	default:
 		return managerError(err)
 	}

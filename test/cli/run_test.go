@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -140,6 +141,24 @@ func TestRun_StandbyOutage(t *testing.T) {
 	b.run("redlock run job -- true", 69, "no quorum")
 	p.expect("still waiting")
 	b.servers[0].Restart(t)
+	p.wait(0, "ran")
+}
+
+// A run that has reached its node allows for a failover. For a new one, a replica is a wrong setting.
+func TestRun_StandbyFailover(t *testing.T) {
+	b := newBed(t, 1)
+	admin := b.servers[0].Client
+	b.hold()
+	p := standby(b)
+	limited := b.start("redlock run -w 10 job -- true")
+	b.awaitOnAll("job", "2 waiting")
+	require.NoError(t, admin.Do(t.Context(), "REPLICAOF", loopback.Host, loopback.Port()).Err())
+	p.expect("still waiting")
+	b.run("redlock run job -- true", 78, "is a replica")
+	limited.wait(69, "is a replica")
+	require.NoError(t, admin.Do(t.Context(), "REPLICAOF", "NO", "ONE").Err())
+	b.awaitOnAll("job", "1 waiting")
+	b.run("redlock unlock -y job", 0)
 	p.wait(0, "ran")
 }
 
