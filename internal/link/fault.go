@@ -51,6 +51,26 @@ var remedies = map[string]string{
 // ErrNoConnection is the cause of a timeout that ended before the server had replied to a handshake.
 var ErrNoConnection = errors.New("no connection")
 
+// An AnnouncedError is a failure to connect to an address that a Sentinel or a cluster has announced. The
+// configuration does not show that address, and it may be reachable only within the servers' network.
+type AnnouncedError struct {
+	Address string
+	Err     error
+}
+
+func (e *AnnouncedError) Error() string {
+	return "announced master " + e.Address + ": " + e.Err.Error()
+}
+func (e *AnnouncedError) Unwrap() error { return e.Err }
+
+// AtAnnounced adds an announced address to err, unless the address is empty.
+func AtAnnounced(address string, err error) error {
+	if address == "" {
+		return err
+	}
+	return &AnnouncedError{address, err}
+}
+
 var errTLSHandshake = errors.New("TLS handshake")
 
 // Explain turns a failure to connect into a [Fault] if it is one, and otherwise adds a hint.

@@ -35,6 +35,7 @@ type Supervisor struct {
 	started   bool
 	waiting   []Command // for the next session
 	answering bool      // see NoteReply
+	announced string    // see NoteAnnounced
 	outage    *Outage
 }
 
@@ -67,6 +68,21 @@ func (s *Supervisor) NoteReply() {
 // AnsweringLocked reports whether NoteReply has been called for the attempt that is in progress.
 func (s *Supervisor) AnsweringLocked() bool {
 	return s.answering
+}
+
+// NoteAnnounced records the announced address that the attempt in progress connects to. A call can time out
+// before that attempt does, and must name it too.
+func (s *Supervisor) NoteAnnounced(address string) {
+	s.mu.Lock()
+	defer s.mu.UnlockAndRun()
+	s.announced = address
+}
+
+// Announced implements that method of [Transport].
+func (s *Supervisor) Announced() string {
+	s.mu.Lock()
+	defer s.mu.UnlockAndRun()
+	return s.announced
 }
 
 // HoldLocked keeps c for the next session, or returns why it cannot be sent.

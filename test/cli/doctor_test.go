@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -171,6 +172,10 @@ func TestDoctor_Sentinel(t *testing.T) {
 	b.doctor(0, counts{"reachability ok": 1, "role ok": 1, "permissions ok": 1})
 	s.Servers[0].Kill(t)
 	b.doctor(0, counts{"reachability warning": 1, "role ok": 1})
+	port := loopback.Port()
+	require.NoError(t, s.Servers[1].Client.Do(t.Context(), "SENTINEL", "MONITOR", "far", loopback.Host, port, 2).Err())
+	b.nodes = "redis://" + s.Addrs()[1] + "?master=far"
+	b.run("redlock doctor", 1, "announced master "+loopback.Addr(port), "address that is announced")
 	b.nodes = s.Addrs()[1]
 	b.run("redlock doctor", 1, "is a Sentinel", "?master=")
 }
@@ -189,6 +194,7 @@ func TestDoctor_Cluster(t *testing.T) {
 	b.doctor(0, counts{"permissions ok": 1})
 	c.Masters[1].Kill(t)
 	b.doctor(1, counts{"reachability failed": 1, "reachability ok": 2})
+	b.run("redlock doctor", 1, "server "+c.Masters[1].Addr, "address that is announced")
 	b.run("redlock list", 69, "no quorum")
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/redis/go-redis/v9"
 
@@ -34,6 +35,15 @@ func (r *route) sampleMasters(ctx context.Context) (masters []*redis.Client, err
 	return masters, nil
 }
 
+// addressesOf lists the addresses of masters for an error.
+func addressesOf(masters []*redis.Client) string {
+	addresses := make([]string, len(masters))
+	for i, master := range masters {
+		addresses[i] = master.Options().Addr
+	}
+	return strings.Join(addresses, ", ")
+}
+
 // describeAny identifies the server. For a cluster, it takes the first master that replies.
 func (t *Transport) describeAny(ctx context.Context, r *route) (link.Server, error) {
 	if r.cluster == nil {
@@ -46,6 +56,7 @@ func (t *Transport) describeAny(ctx context.Context, r *route) (link.Server, err
 	if err != nil {
 		return link.Server{}, err
 	}
+	t.NoteAnnounced(addressesOf(masters))
 	type description struct {
 		server link.Server
 		err    error

@@ -56,6 +56,8 @@ func (s server) reachability() verdict {
 		return verdict{Failed, describe(s.err), grantACL}
 	case setting != "":
 		return verdict{Failed, describe(s.err), "check the node's setting " + setting}
+	case s.err != nil && (s.member || strings.Contains(s.err.Error(), "announced master")):
+		return failure(s.err, "check that the master runs, and that this host can reach the address that is announced for it")
 	case s.err != nil:
 		return failure(s.err, "check that the server runs, and the node's address and TLS settings")
 	case s.sentinelErr != nil:

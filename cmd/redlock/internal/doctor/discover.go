@@ -39,6 +39,9 @@ func observeMasters(ctx context.Context, m *redlock.Manager, n redlock.Node) []s
 	})
 	mu.Lock()
 	defer mu.Unlock()
+	for i := range masters {
+		masters[i].member = len(masters) > 1
+	}
 	explained := slices.ContainsFunc(masters, func(s server) bool { return s.err != nil })
 	if len(masters) == 0 || err != nil && !explained {
 		masters = append(masters, server{err: cmp.Or(err, errors.New("the cluster serves no slots"))})

@@ -20,6 +20,7 @@ func timeout(n redlock.Node) time.Duration { return cmp.Or(n.ConnectTimeout, 2*t
 // A server is what was observed about one Redis server.
 type server struct {
 	address     string
+	member      bool              // it is one of several masters that a cluster has announced
 	err         error             // why it cannot be reached
 	sentinelErr error             // a problem that did not prevent its discovery
 	roundTrip   time.Duration     // the median
