@@ -453,3 +453,14 @@ func TestClient_KeyOrder(t *testing.T) {
 		r.requireKeys("a", 0)
 	})
 }
+
+// If the server rejects a client that has only a user name, the error shows where a password goes.
+func TestClient_PasswordAsUser(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].SetPassword("sesame")
+		err := r.newManager(onClient(r.newClient(redis.Options{Username: "sesame"}))).Ping(t.Context())
+		require.ErrorContains(t, err, "redis://:password@host")
+		require.Equal(t, "the error has the word", strings.Contains(err.Error(), "sesame"), false)
+	})
+}

@@ -51,6 +51,7 @@ func newSentinelResolver(cfg *settings.Node, field string) *sentinelResolver {
 			Credentials: func(context.Context) (string, string, error) {
 				return cfg.SentinelUsername, cfg.SentinelPassword, nil
 			},
+			UserOnly:       cfg.SentinelUsername != "" && cfg.SentinelPassword == "",
 			ConnectTimeout: cfg.ConnectTimeout, ReplyTimeout: 750 * time.Millisecond,
 		}))
 	}

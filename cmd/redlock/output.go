@@ -18,6 +18,9 @@ import (
 // credentials matches the secrets of a URI. Usage errors quote misplaced arguments.
 var credentials = regexp.MustCompile(`(://:?)\S*(@)|(password=)[^\s"]+`)
 
+// passwordAdvice is a text of the library that only looks like a secret.
+const passwordAdvice = "write redis://:password@host" //nolint:gosec // see above
+
 // withoutGoNames replaces the names in errors of the library and of pflag that mean nothing outside Go.
 // TestInput_Rewritten in test/cli provokes each of these errors, and fails if its text changes.
 var withoutGoNames = strings.NewReplacer(
@@ -31,7 +34,11 @@ var withoutGoNames = strings.NewReplacer(
 // logf prints a message on standard error.
 func logf(format string, args ...any) {
 	message := strings.TrimPrefix(withoutGoNames(fmt.Sprintf(format, args...)), "redlock: ")
-	fmt.Fprintln(os.Stderr, "redlock:", credentials.ReplaceAllString(message, "${1}${3}***${2}"))
+	parts := strings.Split(message, passwordAdvice)
+	for i, part := range parts {
+		parts[i] = credentials.ReplaceAllString(part, "${1}${3}***${2}")
+	}
+	fmt.Fprintln(os.Stderr, "redlock:", strings.Join(parts, passwordAdvice))
 }
 
 // noticef is like logf, but prints only on a terminal, so that cron sends no mail for routine events.

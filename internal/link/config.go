@@ -23,6 +23,7 @@ type Config struct {
 	Dialer      Dialer                        // optional
 	TLS         func(host string) *tls.Config // returns nil for plain text
 	Credentials func(ctx context.Context) (username, password string, err error)
+	UserOnly    bool // a user name is configured without a password
 
 	Client     redis.UniversalClient // the user's client; if set, replaces all of the above
 	BareClient redis.UniversalClient // Client without its wrappers

@@ -40,6 +40,9 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 	{"tls: ", "tls", "failed the TLS handshake"},
 }
 
+// userOnlyHint is for redis://word@host, in which redis-cli takes the word for a password.
+const userOnlyHint = " (there is a user name but no password; if it is the password, write redis://:password@host)"
+
 const skipVerify = "?skip_verify=true, which turns verification off)"
 
 // remedies follow the known faults of these settings. Some providers offer only a self-signed certificate.
@@ -87,6 +90,9 @@ func (cfg *Config) Explain(err error) error {
 	for _, known := range knownFaults {
 		if !IsDialError(err) && regexp.MustCompile(known.pattern).MatchString(err.Error()) {
 			detail := strings.TrimPrefix(Sanitize(err).Error(), errTLSHandshake.Error()+": ")
+			if known.setting == "password" && cfg.UserOnly {
+				detail += userOnlyHint
+			}
 			return &Fault{known.setting, known.problem + ": " + detail + remedies[known.setting]}
 		}
 	}

@@ -217,3 +217,16 @@ func TestInput_SentinelScheme(t *testing.T) {
 	b.nodes = "sentinel://" + authority + "/0"
 	b.run("redlock run job -- true", 78, "Sentinel", "redis+sentinel://")
 }
+
+// If a user name without a password is rejected, the error shows where a password goes, and not the name.
+func TestInput_PasswordAsUser(t *testing.T) {
+	b := newBed(t, 1)
+	const form = "redis://:password@host"
+	for _, uri := range []string{"redis://%s@%s", "redis+cluster://%s@%s", "redis://%s@%s?master_name=m"} {
+		b.nodes = fmt.Sprintf(uri, password, b.servers[0].Addr)
+		b.run("redlock run job -- true", 78, form)
+		b.run("redlock doctor", 1, form)
+	}
+	b.nodes = "redis://user:wrong@" + b.servers[0].Addr
+	require.Equal(t, "advice despite a password", strings.Contains(b.run("redlock list", 78), form), false)
+}
