@@ -83,6 +83,8 @@ type operands struct {
 	name   string
 	argv   []string
 	dashed bool // "--" precedes the command, which flock(1) does not allow
+
+	dashedName bool // "--" precedes NAME instead, as it does if NAME has been forgotten
 }
 
 var errOperands = errors.New("expected NAME COMMAND, NAME -c STRING or NAME -- COMMAND")
@@ -93,6 +95,7 @@ func (f *flockFlags) parseOperands(flags *pflag.FlagSet, args []string) (operand
 	if len(args) == 0 || args[0] == "" {
 		return operands{}, errOperands
 	}
+	dashedName := flags.ArgsLenAtDash() == 0
 	rest := args[1:]
 	errScript := errors.New("-c requires exactly one argument; quote the command")
 	if len(rest) > 2 && (rest[0] == "-c" || rest[0] == "--command") {
@@ -110,6 +113,7 @@ func (f *flockFlags) parseOperands(flags *pflag.FlagSet, args []string) (operand
 	}
 	parsed := rest[:len(rest)-len(o.argv)]
 	o.dashed = len(parsed) > 0 && parsed[len(parsed)-1] == "--"
+	o.dashedName = dashedName && !o.dashed
 	_, notNumber := strconv.Atoi(o.name)
 	switch {
 	case flags.Changed("command") && len(o.argv) > 0:

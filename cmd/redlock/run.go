@@ -37,6 +37,7 @@ type runner struct {
 
 func (r *runner) run(ctx context.Context) error {
 	job.PrepareSignals()
+	r.warnOfMissingName()
 	// A mistyped command must not wait for the lock or use up a period. But flock(1) looks for the
 	// command only under the lock, whose previous holder may install it.
 	if !r.flags.likeFlock() {
@@ -125,6 +126,15 @@ func (r *runner) reportSkip(format string, args ...any) {
 		logf(format, args...)
 	} else {
 		noticef(format, args...)
+	}
+}
+
+// warnOfMissingName reports a scheduled run whose NAME seems to be the start of its command. A second such
+// line would have the same name, and be skipped silently.
+func (r *runner) warnOfMissingName() {
+	if r.flags.schedule.given() && r.flags.operands.dashedName && job.Check(r.name) == nil {
+		logf("warning: the program %q is taken as the lock's name, so other runs with that name are skipped; "+
+			"write NAME -- COMMAND", r.name)
 	}
 }
 

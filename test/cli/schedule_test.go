@@ -199,3 +199,22 @@ func TestSchedule_EarlyTrigger(t *testing.T) {
 	}
 	b.run(fmt.Sprint(run, "--at ", start.Unix()+1, " job -- true"), 9)
 }
+
+// A scheduled run whose NAME seems to be missing gets a warning without a terminal, and still runs.
+func TestSchedule_MissingName(t *testing.T) {
+	b := newBed(t, 1)
+	b.write("a.sh", "echo ran")
+	for args, want := range map[string]bool{
+		"--every 1h -- sh ./a.sh":  true,
+		"--once 1h -- sh ./a.sh":   true,
+		"--id 1 -- sh -c ./a.sh":   true,
+		"--id 2 -- nightly ./a.sh": false,
+		"--id 3 sh -- ./a.sh":      false,
+		"--id 4 -- sh -- ./a.sh":   false,
+		"--id 5 sh ./a.sh":         false,
+		"-- sh ./a.sh":             false,
+	} {
+		warned := strings.Contains(b.run("redlock run "+args, 0, "ran"), "is taken as the lock's name")
+		require.Equal(t, "a warning for "+args, warned, want)
+	}
+}
