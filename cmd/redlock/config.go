@@ -19,7 +19,7 @@ type configSource struct {
 func newConfigSource(flags *pflag.FlagSet) *configSource {
 	s := new(configSource)
 	flags.Var(&s.nodes, "nodes", "comma-separated `URIs` of the Redis nodes (default $REDLOCK_NODES)")
-	flags.Var(&s.file, "config", "JSON or YAML `file` with the nodes and other settings")
+	flags.Var(&s.file, "config", "JSON or YAML `file` with settings; its nodes replace $REDLOCK_NODES")
 	return s
 }
 
@@ -29,7 +29,11 @@ func (s *configSource) load() (cfg redlock.Config, err error) {
 	case s.nodes.set && s.file.set:
 		return cfg, errors.New("--nodes and --config cannot be combined")
 	case s.file.set:
-		cfg, err = readConfig(s.file.text)
+		var hasSettings bool // an empty file is more likely a failed deployment
+		cfg, hasSettings, err = readConfig(s.file.text)
+		if err == nil && hasSettings && cfg.Nodes == nil && environment != "" {
+			cfg.Nodes, err = redlock.ParseNodes(environment)
+		}
 	case s.nodes.set:
 		cfg.Nodes, err = redlock.ParseNodes(s.nodes.text)
 	case environment != "":

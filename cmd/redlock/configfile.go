@@ -18,24 +18,27 @@ import (
 
 const maxConfigSize = 1 << 20
 
-// readConfig decodes a JSON or YAML file.
-func readConfig(path string) (cfg redlock.Config, err error) {
+// readConfig decodes a JSON or YAML file, and reports whether it has any setting.
+func readConfig(path string) (cfg redlock.Config, hasSettings bool, err error) {
 	data, err := readText(path)
 	if err != nil {
-		return cfg, err
+		return cfg, false, err
 	}
 	if filepath.Ext(path) == ".json" || json.Valid(data) {
+		var settings map[string]json.RawMessage
+		_ = json.Unmarshal(data, &settings) // UnmarshalJSON has the better error
 		err = cfg.UnmarshalJSON(data)
-		return cfg, err
+		return cfg, len(settings) > 0, err
 	}
 	document, err := yamldoc.Parse(data)
 	if err != nil {
-		return cfg, fmt.Errorf("%s: %w", path, err)
+		return cfg, false, fmt.Errorf("%s: %w", path, err)
 	}
-	if document != nil {
-		err = cfg.UnmarshalYAML(document.Decode)
+	if document == nil {
+		return cfg, false, nil
 	}
-	return cfg, err
+	err = cfg.UnmarshalYAML(document.Decode)
+	return cfg, len(document.Content) > 0, err
 }
 
 // readText returns the content of a file without a byte-order mark. It converts UTF-16, which

@@ -89,8 +89,11 @@ func TestInput_InvalidConfig(t *testing.T) {
 	b := newBed(t, 1)
 	for text, message := range map[string]string{
 		"":                            "no nodes",
-		"ttl: 5s":                     "no nodes",
-		`{"ttl": "5s"}`:               "no nodes",
+		"# ttl: 5s":                   "no nodes",
+		"{}":                          "no nodes",
+		"{} # YAML":                   "no nodes",
+		"ttl: 5s\nnodes: []":          "list is empty",
+		"ttl: 5s\nnodes:":             "must not be null",
 		`{"nodes": [[null, 1]]}`:      "missing host",
 		"nodes: [{port: 1}]":          "missing host",
 		"ttl: 010":                    "octal",
@@ -229,4 +232,18 @@ func TestInput_PasswordAsUser(t *testing.T) {
 	}
 	b.nodes = "redis://user:wrong@" + b.servers[0].Addr
 	require.Equal(t, "advice despite a password", strings.Contains(b.run("redlock list", 78), form), false)
+}
+
+// A file that has settings but no key "nodes" takes the nodes of the environment.
+func TestInput_SettingsOnly(t *testing.T) {
+	b := newBed(t, 1)
+	for text, key := range map[string]string{
+		`key_prefix: "lock:"`: "lock:job", `{"key_prefix": "lock:"}`: "lock:job", `key_prefix: ""`: "job",
+	} {
+		b.write("config", text)
+		b.run("redlock run --config config job -- redlock inspect --json "+key, 0, `"held"`)
+		b.run("env REDLOCK_NODES= redlock run --config config job -- true", 78, "no nodes")
+	}
+	b.write("config", "nodes: "+b.nodes)
+	b.run("env REDLOCK_NODES=,, redlock run --config config job -- true", 0)
 }
