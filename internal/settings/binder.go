@@ -3,6 +3,7 @@ package settings
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"reflect"
 	"regexp"
@@ -96,7 +97,8 @@ var (
 	rejectsZero = regexp.MustCompile(`^(port|maxsize|timeout)$`).MatchString
 	allowsEmpty = regexp.MustCompile(`^(owner|key_prefix|.*username|.*password)$`).MatchString
 
-	isPasswordKey = regexp.MustCompile(`(?i)password$`).MatchString
+	startsWithPort = regexp.MustCompile(`^\d{4,5}($|[/?])`).MatchString
+	isPasswordKey  = regexp.MustCompile(`(?i)password$`).MatchString
 
 	stripSeparators = strings.NewReplacer("_", "", "-", "").Replace
 )
@@ -125,11 +127,17 @@ func (b *binder) set(key string, value any) {
 	switch {
 	case target == nil && b.afterPassword:
 		b.fail("password", "%s", msgUnescapedPassword)
+	case !isWellFormedKey(key) && b.mayBePort(value):
+		b.fail("", "invalid key; "+msgHostAndPort)
 	case !isWellFormedKey(key):
 		b.fail("", "invalid key: a setting name has 1 to 40 letters, digits, hyphens or underscores")
 	case target == nil:
 		known := slices.Sorted(maps.Keys(b.targets))
-		b.fail(key, "unknown setting; valid settings are %s", strings.Join(known, ", "))
+		problem := "unknown setting"
+		if b.mayBePort(value) {
+			problem += "; " + msgHostAndPort
+		}
+		b.fail(key, "%s; valid settings are %s", problem, strings.Join(known, ", "))
 	case previousKey == key:
 		b.fail(key, "set more than once")
 	case previousKey != "":
@@ -149,6 +157,9 @@ func (b *binder) set(key string, value any) {
 		b.store(key, value)
 	}
 }
+
+// mayBePort reports whether the value of a node's unknown key may be a port. YAML reads "host: 6379" as a mapping.
+func (b *binder) mayBePort(value any) bool { return b.field != "" && startsWithPort(fmt.Sprint(value)) }
 
 // store converts value to the type of key's target and assigns it.
 func (b *binder) store(key string, value any) {

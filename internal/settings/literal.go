@@ -9,6 +9,7 @@ import (
 const (
 	msgTogether    = "; if it is in use, stop all processes before you change it"
 	msgPlaceholder = "contains a variable or a template, which is not expanded; write its value"
+	msgHostAndPort = "write a host and a port as host:port, without a space, or as [host, port]"
 	msgQuotes      = `contains quotation marks; enclose the value in one pair of straight quotes (")`
 )
 
@@ -53,6 +54,8 @@ func explainTyping(address string) string {
 		return msgIndented
 	case startsWithDash(address):
 		return "starts with a dash; in a YAML list, write a plain hyphen and a space before each entry"
+	case strings.HasPrefix(address, "("):
+		return "parentheses do not make a pair; " + msgHostAndPort
 	case hasPlaceholder(address):
 		return msgPlaceholder
 	case hasCurlyQuotes(address):
