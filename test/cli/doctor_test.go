@@ -169,7 +169,10 @@ func TestDoctor_Sentinel(t *testing.T) {
 	b := newBed(t, 0)
 	s := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Master: servers.Options{Password: password}})
 	b.nodes = "redis://:" + password + "@" + s.Addrs()[0] + "," + s.Addrs()[1] + "?master=leader"
-	b.doctor(0, counts{"reachability ok": 1, "role ok": 1, "permissions ok": 1})
+	b.doctor(0, counts{"reachability ok": 1, "role ok": 1, "permissions ok": 1, "sentinels warning": 0})
+	single := "redis://:" + password + "@" + s.Addrs()[0] + "?master=leader"
+	b.doctor(0, counts{"sentinels warning": 1}, "--nodes '"+single+"'")
+	b.doctor(1, counts{"sentinels warning": 0, "role failed": 1}, "--nodes '"+single+"&replicas=9'")
 	s.Servers[0].Kill(t)
 	b.doctor(0, counts{"reachability warning": 1, "role ok": 1})
 	port := loopback.Port()

@@ -66,6 +66,12 @@ func (s server) reachability() verdict {
 	return ok("version " + cmp.Or(s.info["valkey_version"], s.info["redis_version"], "unknown"))
 }
 
+var singleSentinel = verdict{
+	Warning,
+	"behind one address, the Sentinels cannot be compared, so a stale one can cause two holders",
+	"list the address of each Sentinel, or set replicas",
+}
+
 func (s server) role(n redlock.Node) verdict {
 	replicas, _ := strconv.Atoi(s.info["connected_slaves"])
 	switch {
