@@ -59,15 +59,20 @@ func TestBlocks_RedisCommands(t *testing.T) {
 	server := servers.Start(t, servers.Redis70, servers.Options{}) // the oldest
 	for _, block := range pages.Blocks(t, root, "redis") {
 		for line := range strings.Lines(block.Text) {
-			var args []any
-			for _, arg := range strings.Fields(line) {
-				args = append(args, arg)
-			}
-			if err := server.Client.Do(t.Context(), args...).Err(); err != nil && !errors.Is(err, redis.Nil) {
+			if err := runCommand(t, server, line).Err(); err != nil && !errors.Is(err, redis.Nil) {
 				t.Errorf("%s:%d: %s: %v", block.Page, block.Line, strings.TrimSpace(line), err)
 			}
 		}
 	}
+}
+
+// runCommand sends a line of the manual to a server.
+func runCommand(t *testing.T, server *servers.Server, line string) *redis.Cmd {
+	var args []any
+	for _, arg := range strings.Fields(line) {
+		args = append(args, arg)
+	}
+	return server.Client.Do(t.Context(), args...)
 }
 
 // Every shell command in an indented block works, and so does every go or make command in the text.

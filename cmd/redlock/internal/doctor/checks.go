@@ -129,9 +129,14 @@ func (s server) eviction() verdict {
 }
 
 func (s server) persistence(cfg redlock.Config) verdict {
-	fix := "set appendonly yes and appendfsync always"
+	fix := "set appendfsync always"
+	if s.info["aof_enabled"] == "0" {
+		fix = "first run CONFIG SET appendonly yes and wait until the rewrite has succeeded, or a restart empties " +
+			"the server (see \"Server settings\" in docs/deployment.md); then set appendonly yes and appendfsync always " +
+			"in its configuration file"
+	}
 	if !s.clustered() {
-		fix += ", or set restart_guard in every client"
+		fix += "; alternatively, set restart_guard in every client"
 	}
 	switch {
 	case s.info["aof_last_write_status"] == "err" || s.info["rdb_last_bgsave_status"] == "err":
