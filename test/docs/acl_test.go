@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -92,7 +94,7 @@ func (u *user) acl(rule string) {
 }
 
 // checkEffect checks that exactly those operations fail that effect, a cell of the table, names.
-// If locking itself fails, the others cannot be tried.
+// If a step of locking itself fails, the named functions after it cannot be tried.
 func (u *user) checkEffect(missing, effect string) {
 	u.t.Helper()
 	for _, use := range uses {
@@ -100,7 +102,7 @@ func (u *user) checkEffect(missing, effect string) {
 		if strings.Contains(effect, use.name) != (err != nil) {
 			u.t.Errorf("without %s: %s: got %v, and the table says: %s", missing, use.name, err, effect)
 		}
-		if err != nil && use.name == uses[0].name {
+		if err != nil && !strings.HasPrefix(use.name, "`") {
 			return
 		}
 	}
@@ -127,11 +129,16 @@ var uses = []struct {
 	try  func(ctx context.Context, m *redlock.Manager, resource string) error
 }{
 	{"Locking fails", func(ctx context.Context, m *redlock.Manager, resource string) error {
+		_, err := m.TryLock(ctx, resource)
+		return err
+	}},
+	{"`Ping`", func(ctx context.Context, m *redlock.Manager, _ string) error { return m.Ping(ctx) }},
+	{"can be acquired, but", func(ctx context.Context, m *redlock.Manager, resource string) error {
 		lock, err := m.TryLock(ctx, resource)
 		if err != nil {
 			return err
 		}
-		return errors.Join(lock.Extend(ctx, 2*lock.TTL()), lock.Unlock(ctx), m.Ping(ctx))
+		return errors.Join(lock.Extend(ctx, 2*lock.TTL()), lock.Unlock(ctx))
 	}},
 	{"`IsLocked`", func(ctx context.Context, m *redlock.Manager, resource string) error {
 		_, err := m.IsLocked(ctx, resource)
@@ -288,4 +295,23 @@ func TestACL_Shared(t *testing.T) {
 		}, redlock.WithShared())
 	}))
 	requireNoDenials(t, u.server, "client|setinfo")
+}
+
+// Without scripts, a node from a URI grants a lock that can be neither extended nor released. A client grants none.
+func TestACL_NoScripts(t *testing.T) {
+	t.Parallel()
+	options := servers.Options{Users: []string{documentedACL(t) + " -@scripting"}}
+	u := &user{t: t, server: servers.Start(t, servers.Default, options)}
+	require.ErrorAs[*redlock.ConfigError](t, u.try(func(ctx context.Context, m *redlock.Manager, resource string) error {
+		lock, err := m.TryLock(ctx, resource)
+		require.NoError(t, err)
+		require.ErrorIs(t, lock.Extend(ctx, 0), redlock.ErrNoQuorum)
+		require.ErrorIs(t, lock.Unlock(ctx), redlock.ErrNoQuorum)
+		return m.Ping(ctx)
+	}))
+	client := redis.NewClient(&redis.Options{Addr: u.server.Addr, Username: "locker", Password: "secret"})
+	t.Cleanup(func() { client.Close() })
+	m := newManager(t, redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}, KeyPrefix: "lock:"})
+	_, err := m.TryLock(t.Context(), "a")
+	require.ErrorAs[*redlock.ConfigError](t, err)
 }
