@@ -36,19 +36,18 @@ func TestWire_Commands(t *testing.T) {
 }
 
 // A change of the golden file affects every program that shares the nodes. It is therefore a new wire
-// version, which docs/wire.md and the changelog must name.
+// version, which docs/wire.md and docs/upgrading.md must name.
 func TestWire_Version(t *testing.T) {
 	t.Parallel()
 	digest := sha1.Sum([]byte(readFile(t, wireGolden)))
-	version := fmt.Sprintf("is now `%x`", digest[:4])
-	for _, page := range []string{"docs/wire.md", "CHANGELOG.md"} {
-		if !strings.Contains(strings.Join(strings.Fields(readFile(t, page)), " "), version) {
-			t.Errorf("%s does not say that the wire version %s; also give the upgrade order in the changelog", page, version)
-		}
+	current := fmt.Sprintf("%x", digest[:4])
+	if !strings.Contains(strings.Join(strings.Fields(readFile(t, "docs/wire.md")), " "), "is now `"+current+"`") {
+		t.Errorf("docs/wire.md does not say that the wire version is now %s", current)
 	}
-	for _, released := range []string{"ef5edb9c", "65fab3e2", "1e6f51fe", "2678721f", "e033e088", "54e05cac"} {
-		if !strings.Contains(readFile(t, "CHANGELOG.md"), "`"+released+"`") {
-			t.Errorf("CHANGELOG.md does not name the released wire version %s", released)
+	released := []string{"ef5edb9c", "65fab3e2", "1e6f51fe", "2678721f", "e033e088", "54e05cac", "c64c2145"}
+	for _, version := range append(released, current) {
+		if !strings.Contains(readFile(t, "docs/upgrading.md"), "| `"+version+"` |") {
+			t.Errorf("docs/upgrading.md lacks the wire version %s; also give the upgrade order there", version)
 		}
 	}
 }
