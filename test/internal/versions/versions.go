@@ -16,19 +16,21 @@ import (
 
 // The commits of the released versions, each named for what it added.
 const (
-	BeforeFences   = "216a9f72d391239c8e454deb288d229d8c710693"
-	WithFences     = "1855f2108bbfd63449b1161357c352ebbf538dc9" // and with the restart guard
-	WithRecipes    = "1fa0f1c989df9c3feebbcf7a6b132b756de16d99" // and with clusters
-	WithQueue      = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
-	WithReaders    = "b93848d99f3af71dfe9e4dd3f63e898ff9150251"
-	WithTurnstile  = "9fd6ca0cbeca5bc572d3a6fd2f163c36a3b3916f" // the queue in which only the first waiter tries
-	WithObserve    = "200381b22db1b348c62636abdaa67879836aaaeb"
-	WithSafeRepair = "47c67c206d9b0466faf7b0908ed512e3ecadf7ff" // no repair after a known loss
+	BeforeFences     = "216a9f72d391239c8e454deb288d229d8c710693"
+	WithFences       = "1855f2108bbfd63449b1161357c352ebbf538dc9" // and with the restart guard
+	WithRecipes      = "1fa0f1c989df9c3feebbcf7a6b132b756de16d99" // and with clusters
+	WithQueue        = "465bf0eb32bb49510688d9f9f6465dbe02e8bf36"
+	WithReaders      = "b93848d99f3af71dfe9e4dd3f63e898ff9150251"
+	WithTurnstile    = "9fd6ca0cbeca5bc572d3a6fd2f163c36a3b3916f" // the queue in which only the first waiter tries
+	WithObserve      = "200381b22db1b348c62636abdaa67879836aaaeb"
+	WithSafeRepair   = "47c67c206d9b0466faf7b0908ed512e3ecadf7ff" // no repair after a known loss
+	WithMinorityRule = "2398113e81c5b778576386a8796c33092f4712fd" // a misconfigured minority does not end Observe
 )
 
 // released lists them in order.
 var released = []string{
 	BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile, WithObserve, WithSafeRepair,
+	WithMinorityRule,
 }
 
 // Current is the version of the working tree.
