@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
@@ -19,6 +19,10 @@ import (
 const (
 	sentinelStraggler = 100 * time.Millisecond // for the other Sentinels once one has replied
 	sentinelPoll      = time.Second
+
+	// sentinelMemory is how long a report outranks older epochs behind a single address. It lasts for more than
+	// ten probes, of which one usually meets that Sentinel again, unless the Sentinels have been reset.
+	sentinelMemory = 10 * time.Second
 )
 
 // A sentinelResolver discovers the master of one node. It implements [link.Resolver].
@@ -32,8 +36,12 @@ type sentinelResolver struct {
 	timeout   time.Duration // for the first reply
 	addresses []string
 	sentinels []*direct.Sentinel
-	epoch     atomic.Uint64 // of the last accepted report
-	resolved  atomic.Bool   // at any time, which shows that the name is right
+
+	mu        sync.Mutex    // guards the fields below
+	last      direct.Master // the last accepted report
+	lastAt    time.Time     // zero until there is one, which shows that the name is right
+	hadMaster bool          // the node has been connected
+	searching bool          // it has lost its master since, and tries the Sentinels behind a single address
 }
 
 // A sentinelReport is one Sentinel's reply.
@@ -61,18 +69,24 @@ func newSentinelResolver(cfg *settings.Node, field string) *sentinelResolver {
 // Resolve returns the master's address.
 func (s *sentinelResolver) Resolve(ctx context.Context) (string, error) {
 	reports := s.lookup(ctx)
-	master := s.choose(reports)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	master := s.chooseLocked(reports)
 	if master.Address == "" {
-		return "", s.newError(reports)
+		return "", s.newErrorLocked(reports)
 	}
-	s.epoch.Store(master.Epoch)
-	s.resolved.Store(true)
+	s.last = master
+	s.lastAt = time.Now()
 	return master.Address, nil
 }
 
 // Watch returns an error once the master is no longer at address. It polls the Sentinels, and
 // also queries them whenever one announces a failover.
 func (s *sentinelResolver) Watch(ctx context.Context, address string) error {
+	s.mu.Lock()
+	s.hadMaster = true
+	s.searching = false
+	s.mu.Unlock()
 	failover := make(chan struct{}, 1)
 	for _, sentinel := range s.sentinels {
 		stop := sentinel.NotifyFailover(failover)
@@ -95,6 +109,9 @@ func (s *sentinelResolver) Watch(ctx context.Context, address string) error {
 // there is a master, the connection stays: every process would otherwise meet a stale Sentinel sooner or later.
 func (s *sentinelResolver) NoMaster() {
 	if len(s.sentinels) == 1 {
+		s.mu.Lock()
+		s.searching = s.hadMaster
+		s.mu.Unlock()
 		s.sentinels[0].Reconnect()
 	}
 }
@@ -128,8 +145,8 @@ func (s *sentinelResolver) lookup(ctx context.Context) []sentinelReport {
 	return reports
 }
 
-// choose returns the master to use, or the zero value. Ties go to the Sentinel that is listed first.
-func (s *sentinelResolver) choose(reports []sentinelReport) (best direct.Master) {
+// chooseLocked returns the master to use, or the zero value. Ties go to the Sentinel that is listed first.
+func (s *sentinelResolver) chooseLocked(reports []sentinelReport) (best direct.Master) {
 	support := make(map[string]int)
 	for _, r := range reports {
 		if r.err == nil {
@@ -143,21 +160,24 @@ func (s *sentinelResolver) choose(reports []sentinelReport) (best direct.Master)
 		}
 	}
 	// An older epoch is stale, unless a majority reports it because the master was reconfigured.
-	if best.Epoch < s.epoch.Load() && support[best.Address] < vote.Majority(len(reports)) {
+	// In a search, one Sentinel is no such majority. The search would end at a stale one, whose master replies.
+	contradicted := s.searching && best.Address != s.last.Address && time.Since(s.lastAt) < sentinelMemory
+	reconfigured := support[best.Address] >= vote.Majority(len(reports)) && !contradicted
+	if best.Epoch < s.last.Epoch && !reconfigured {
 		return direct.Master{}
 	}
 	return best
 }
 
-// newError says why each Sentinel's report is unusable. It is a *ConfigError if a setting is the cause.
-func (s *sentinelResolver) newError(reports []sentinelReport) error {
+// newErrorLocked says why each Sentinel's report is unusable. It is a *ConfigError if a setting is the cause.
+func (s *sentinelResolver) newErrorLocked(reports []sentinelReport) error {
 	setting := ""
 	reasons := make([]string, len(reports))
 	for i, r := range reports {
 		if r.err == nil {
 			r.err = fmt.Errorf("reports %s, the master before a failover", r.Address)
 		}
-		forgotten := errors.Is(r.err, direct.ErrUnknownMaster) && s.resolved.Load() // as after a restart without data
+		forgotten := errors.Is(r.err, direct.ErrUnknownMaster) && !s.lastAt.IsZero() // as after a restart without data
 		if fault, ok := errors.AsType[*link.Fault](r.err); ok && !forgotten && setting == "" {
 			setting = cmp.Or(fault.Setting, "sentinels")
 		}
