@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	sentinelStraggler = 100 * time.Millisecond // for the other Sentinels once one has replied
-	sentinelPoll      = time.Second
+	sentinelStraggler  = 100 * time.Millisecond // for the other Sentinels once one has replied
+	sentinelPoll       = time.Second
+	maxSentinelRedials = 3 // as many as a transport makes without a delay
 
 	// sentinelMemory is how long a report outranks older epochs behind a single address. It lasts for more than
 	// ten probes, of which one usually meets that Sentinel again, unless the Sentinels have been reset.
@@ -40,6 +41,7 @@ type sentinelResolver struct {
 	mu        sync.Mutex    // guards the fields below
 	last      direct.Master // the last accepted report
 	lastAt    time.Time     // zero until there is one, which shows that the name is right
+	redials   int           // see mayAskAnother
 	hadMaster bool          // the node has been connected
 	searching bool          // it has lost its master since, and tries the Sentinels behind a single address
 }
@@ -69,6 +71,10 @@ func newSentinelResolver(cfg *settings.Node, field string) *sentinelResolver {
 // Resolve returns the master's address.
 func (s *sentinelResolver) Resolve(ctx context.Context) (string, error) {
 	reports := s.lookup(ctx)
+	for s.mayAskAnother(reports) {
+		s.sentinels[0].Reconnect()
+		reports = s.lookup(ctx)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	master := s.chooseLocked(reports)
@@ -78,6 +84,19 @@ func (s *sentinelResolver) Resolve(ctx context.Context) (string, error) {
 	s.last = master
 	s.lastAt = time.Now()
 	return master.Address, nil
+}
+
+// mayAskAnother reports whether a name that has never worked gets another connection to a single address before
+// it counts as wrong, which ends an election or a command. It counts these connections.
+func (s *sentinelResolver) mayAskAnother(reports []sentinelReport) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unknown := len(reports) == 1 && errors.Is(reports[0].err, direct.ErrUnknownMaster) && s.lastAt.IsZero()
+	if !unknown || s.redials == maxSentinelRedials {
+		return false
+	}
+	s.redials++
+	return true
 }
 
 // Watch returns an error once the master is no longer at address. It polls the Sentinels, and
