@@ -78,6 +78,7 @@ func (b *binder) setAll(value any) {
 		return
 	}
 	keys := slices.Sorted(maps.Keys(mapping))
+	b.rejectHostsAsKeys(keys, mapping)
 	hasPassword := slices.ContainsFunc(keys, isPasswordKey)
 	for _, key := range keys {
 		// YAML reads {password: a,b} as a password and a key b without a value.
@@ -85,6 +86,20 @@ func (b *binder) setAll(value any) {
 			b.fail("", "unknown setting without a value; if a password contains a comma, put it in quotes")
 		}
 		b.set(key, mapping[key])
+	}
+}
+
+// rejectHostsAsKeys fails for a node that has only unknown keys with ports. YAML reads "host: 6379" as such a mapping.
+func (b *binder) rejectHostsAsKeys(keys []string, mapping map[string]any) {
+	isSetting := func(key string) bool {
+		return b.targets[b.canonicalKey(key)] != nil || !isBarePort(fmt.Sprint(mapping[key]))
+	}
+	switch {
+	case b.field == "" || len(keys) == 0 || slices.ContainsFunc(keys, isSetting):
+	case isWellFormedKey(keys[0]):
+		b.fail(keys[0], "unknown setting; "+msgHostAndPort)
+	default:
+		b.fail("", "invalid key; "+msgHostAndPort)
 	}
 }
 
@@ -97,8 +112,7 @@ var (
 	rejectsZero = regexp.MustCompile(`^(port|maxsize|timeout)$`).MatchString
 	allowsEmpty = regexp.MustCompile(`^(owner|key_prefix|.*username|.*password)$`).MatchString
 
-	startsWithPort = regexp.MustCompile(`^\d{4,5}($|[/?])`).MatchString
-	isPasswordKey  = regexp.MustCompile(`(?i)password$`).MatchString
+	isPasswordKey = regexp.MustCompile(`(?i)password$`).MatchString
 
 	stripSeparators = strings.NewReplacer("_", "", "-", "").Replace
 )
@@ -127,17 +141,11 @@ func (b *binder) set(key string, value any) {
 	switch {
 	case target == nil && b.afterPassword:
 		b.fail("password", "%s", msgUnescapedPassword)
-	case !isWellFormedKey(key) && b.mayBePort(value):
-		b.fail("", "invalid key; "+msgHostAndPort)
 	case !isWellFormedKey(key):
 		b.fail("", "invalid key: a setting name has 1 to 40 letters, digits, hyphens or underscores")
 	case target == nil:
 		known := slices.Sorted(maps.Keys(b.targets))
-		problem := "unknown setting"
-		if b.mayBePort(value) {
-			problem += "; " + msgHostAndPort
-		}
-		b.fail(key, "%s; valid settings are %s", problem, strings.Join(known, ", "))
+		b.fail(key, "unknown setting; valid settings are %s", strings.Join(known, ", "))
 	case previousKey == key:
 		b.fail(key, "set more than once")
 	case previousKey != "":
@@ -157,9 +165,6 @@ func (b *binder) set(key string, value any) {
 		b.store(key, value)
 	}
 }
-
-// mayBePort reports whether the value of a node's unknown key may be a port. YAML reads "host: 6379" as a mapping.
-func (b *binder) mayBePort(value any) bool { return b.field != "" && startsWithPort(fmt.Sprint(value)) }
 
 // store converts value to the type of key's target and assigns it.
 func (b *binder) store(key string, value any) {

@@ -21,6 +21,7 @@ var (
 	hasCurlyQuotes  = regexp.MustCompile(`[\p{Pi}\p{Pf}]`).MatchString
 	startsWithDash  = regexp.MustCompile(`^(-[^\s-]|[–—])`).MatchString
 	hasTwoAddresses = regexp.MustCompile(`:\d+(/\d+)?,? +[\w.-]+:\d+(/\d+)?$`).MatchString
+	hasSpacedPort   = regexp.MustCompile(`^(\w+://)?[\w.-]+( *[:,]? +| +:)\d{1,5}$`).MatchString
 	userinfo        = regexp.MustCompile(`[^/\s]*@`)
 
 	// connectionString matches the start of "host:6380,password=secret,ssl=True", or one of its options.
@@ -56,6 +57,8 @@ func explainTyping(address string) string {
 		return "starts with a dash; in a YAML list, write a plain hyphen and a space before each entry"
 	case strings.HasPrefix(address, "("):
 		return "parentheses do not make a pair; " + msgHostAndPort
+	case hasSpacedPort(address):
+		return msgHostAndPort
 	case hasPlaceholder(address):
 		return msgPlaceholder
 	case hasCurlyQuotes(address):
