@@ -54,7 +54,7 @@ func (s *configSource) load() (cfg redlock.Config, err error) {
 // against its own server.
 func checkExplicit(nodes []redlock.Node) error {
 	if len(nodes) == 0 {
-		return errors.New("nodes: the configuration lists no nodes")
+		return errors.New("nodes: the configuration lists no nodes; a file with other settings can use REDLOCK_NODES")
 	}
 	for i, n := range nodes {
 		if n.ImplicitHost {

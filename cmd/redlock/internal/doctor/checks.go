@@ -129,11 +129,10 @@ func (s server) eviction() verdict {
 }
 
 func (s server) persistence(cfg redlock.Config) verdict {
-	fix := "set appendfsync always"
-	if s.info["aof_enabled"] == "0" {
-		fix = "first run CONFIG SET appendonly yes and wait until the rewrite has succeeded, or a restart empties " +
-			"the server (see \"Server settings\" in docs/deployment.md); then set appendonly yes and appendfsync always " +
-			"in its configuration file"
+	fix := "set appendonly yes and appendfsync always in the configuration file"
+	if s.info["aof_enabled"] == "0" || s.info["aof_rewrite_in_progress"] == "1" {
+		fix = "first run CONFIG SET appendonly yes and wait until the rewrite has succeeded, or the next step can " +
+			"empty the server (see \"Server settings\" in docs/deployment.md); then " + fix
 	}
 	if !s.clustered() {
 		fix += "; alternatively, set restart_guard in every client"
