@@ -275,3 +275,19 @@ func TestElection_TwoFailovers(t *testing.T) {
 		require.Equal(t, "IsLeader", e.IsLeader(), true)
 	})
 }
+
+// Run keeps its backoff while half of the nodes are replicas and the others have a leader.
+func TestElection_HalfInFailover(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		n.nodes = n.nodes[:2]
+		n.hold("leader")
+		n.each((*fakeredis.Node).Demote)
+		campaign(t, recipes.NewElection(n.manager(), "leader"), fail)
+		faketime.Sleep(5 * time.Second)
+		n.nodes[0].SetRole("master")
+		faketime.Sleep(5 * time.Second)
+		before := n.nodes[0].Received()
+		faketime.Sleep(10 * time.Second)
+		require.Between(t, "requests in 10s", n.nodes[0].Received()-before, 1, 100)
+	})
+}
