@@ -6,6 +6,9 @@
 // owner keeps a renewed lock between runs, so the instances need neither synchronized clocks nor
 // schedules in phase.
 //
+// Unlike a [redlock.Manager], the adapter goes on using a job's context after a call has returned, to learn
+// when the job is removed or stopped.
+//
 // # Limits
 //
 // When an owner shuts down, or its job is updated or removed, the next owner neither loses nor repeats

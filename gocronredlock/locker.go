@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/go-co-op/gocron/v2"
@@ -54,6 +55,7 @@ func NewLocker(m *redlock.Manager, opts ...redlock.LockOption) (*Locker, error) 
 // The ownership lasts as long as ctx, which gocron cancels when the job is removed or stopped. A
 // wrapper must therefore not add a timeout to it.
 func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
+	name = strings.Clone(name) // it outlives the call, as a key of jobs
 	j, ok := l.begin(name)
 	if !ok {
 		return nil, fmt.Errorf("gocronredlock: job %q is still running: %w", name, redlock.ErrTaken)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/redlock-go/redlock/gocronredlock"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -60,5 +61,20 @@ func TestLocker_Lock(t *testing.T) {
 			require.ErrorIs(t, err, redlock.ErrTaken)
 			require.NoError(t, run.Unlock(t.Context()))
 		}
+	})
+}
+
+// The caller of Lock may reuse the memory of the name.
+func TestLocker_ReusedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locker, err := gocronredlock.NewLocker(redlocktest.New(t, 3).Manager)
+		require.NoError(t, err)
+		name := []byte("job")
+		_, err = locker.Lock(t.Context(), unsafe.String(&name[0], len(name)))
+		require.NoError(t, err)
+		clear(name)
+		ctx, cancel := locker.Context(t.Context(), "job")
+		defer cancel()
+		require.NoError(t, context.Cause(ctx))
 	})
 }

@@ -12,6 +12,9 @@
 // Like [redlock.Manager.Do], the recipes do not call their function under a lock that is known to have
 // ended. [redlock.WithPermits] gives an election several leaders, and lets the runs of a job overlap.
 //
+// As with a [redlock.Manager], a call no longer uses its strings or its context once it has returned. The
+// exceptions are [Group.Context] and [Election.Observe], and the constructors keep their arguments as they are.
+//
 // A recipe can call [redlock.Hooks] on other goroutines, where its caller cannot recover a panic.
 //
 // During an outage, [LockAll] can take twice as long as [redlock.WithWait] allows.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/redlock-go/redlock/internal/cancellation"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -59,7 +60,9 @@ func (g *Group) giveUp(ctx context.Context, cause error) error {
 
 // acquire adds the resources to the group, in order.
 func (g *Group) acquire(ctx context.Context, m *redlock.Manager, resources []string, opts []redlock.LockOption) error {
-	waiting, cancel := context.WithCancel(ctx)
+	borrowed, cancelBorrowed := cancellation.Borrow(ctx) // a loss ends the wait on another goroutine
+	defer cancelBorrowed()
+	waiting, cancel := context.WithCancel(borrowed)
 	defer cancel()
 	watched := 0 // the number of locks whose end cancels waiting
 	// A batch that meets a holder is wasted. After several in a row, more and more resources get none.
@@ -154,7 +157,7 @@ func (g *Group) Err() error {
 }
 
 // Context returns a copy of parent that is also canceled when any of the locks ends. The other locks
-// stay held until Unlock.
+// stay held until Unlock. It uses parent for as long as [redlock.Lock.Context] does.
 func (g *Group) Context(parent context.Context) context.Context {
 	ctx := parent
 	for _, lock := range g.members() {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/redlock-go/redlock/internal/cancellation"
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/vote"
 )
@@ -76,7 +77,12 @@ func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, bounded := ctx.Deadline(); bounded {
 		return ctx, func() {}
 	}
-	return context.WithTimeout(ctx, closeTimeout)
+	borrowed, cancelBorrowed := cancellation.Borrow(ctx)
+	ctx, cancel := context.WithTimeout(borrowed, closeTimeout)
+	return ctx, func() {
+		cancel()
+		cancelBorrowed()
+	}
 }
 
 // releaseAll releases the valid locks, in chunks that fit into the nodes' queues.

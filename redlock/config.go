@@ -135,7 +135,7 @@ func (c *Config) ownerWith(note string) *string {
 	return &label
 }
 
-// key returns the Redis key for resource.
+// key returns the Redis key for resource. It is a copy, because the caller may reuse the memory of resource.
 func (c *Config) key(resource string) (string, error) {
 	switch {
 	case resource == "":
@@ -144,8 +144,14 @@ func (c *Config) key(resource string) (string, error) {
 		return "", configErrorf("resource", "expected %d bytes at most, got %d", maxResource, len(resource))
 	}
 	key := c.KeyPrefix + resource
+	if c.KeyPrefix == "" { // the concatenation has copied nothing
+		key = strings.Clone(resource)
+	}
 	return key, checkNotReserved("resource", key)
 }
+
+// resource is the inverse of key. Its result shares the memory of key, and so may outlive a call.
+func (c *Config) resource(key string) string { return strings.TrimPrefix(key, c.KeyPrefix) }
 
 func checkNotReserved(field, key string) error {
 	if strings.HasPrefix(key, node.ReservedPrefix) {

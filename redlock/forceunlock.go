@@ -113,6 +113,7 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 		return 0, err
 	}
 	defer m.calls.Leave()
+	prefix = strings.Clone(prefix) // for the error, and for scans that outlive the call
 	keyPrefix := m.cfg.KeyPrefix + prefix
 	var check validator
 	check.that(keyPrefix != "", "prefix", "must not be empty without a key_prefix, since that would delete all strings")
@@ -121,9 +122,8 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	if err := cmp.Or(check.err, ctx.Err()); err != nil {
 		return 0, m.wrapError(ctx, op, prefix, err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := m.requestContext(ctx)
 	defer cancel()
-	defer context.AfterFunc(m.ctx, cancel)()
 
 	failures := m.quorum.NewFailureSet()
 	removed := m.deleteAll(ctx, m.scan(ctx, keyPrefix, failures), failures)
@@ -158,7 +158,7 @@ func (m *Manager) scan(ctx context.Context, prefix string, failures *vote.Failur
 	}
 	_ = scans.Wait()
 	keys := slices.DeleteFunc(slices.Concat(byNode...), func(key string) bool {
-		_, err := m.cfg.key(strings.TrimPrefix(key, m.cfg.KeyPrefix))
+		_, err := m.cfg.key(m.cfg.resource(key))
 		return err != nil || !strings.HasPrefix(key, prefix)
 	})
 	slices.Sort(keys)

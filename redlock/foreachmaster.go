@@ -26,9 +26,8 @@ func (m *Manager) ForEachMaster(ctx context.Context, f func(node string, client 
 	if f == nil {
 		return configErrorf("f", "expected a function, got nil")
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := m.requestContext(ctx)
 	defer cancel()
-	defer context.AfterFunc(m.ctx, cancel)()
 
 	m.quorum.RunOnAll(ctx, node.Ping(), vote.FixedTimeout(scanPingTimeout)) // detects a cluster
 	failures := m.quorum.NewFailureSet()

@@ -22,7 +22,7 @@ import (
 func (m *Manager) Inspect(ctx context.Context, resource string) (state State, err error) {
 	state.Locked, err = m.query(ctx, "inspect", resource, func(key string) vote.Votes {
 		keys := m.read(ctx, key)
-		state = m.newState(resource, keys)
+		state = m.newState(m.cfg.resource(key), keys)
 		if keys.Tally().MajorityReplied() {
 			state.Waiters, state.Waiting = m.listOwners(ctx, node.Waiters(key))
 		}

@@ -97,16 +97,23 @@ func (ls *lease) lastWonRound() uint32 {
 	return ls.lastWon
 }
 
-// end ends the lease, and reports whether it had not ended before.
+// end ends the lease, and reports whether it had not ended before. If so, its contexts no longer use their parents.
 func (ls *lease) end(cause error) bool {
 	ls.mu.Lock()
-	defer ls.mu.Unlock()
 	if ls.cause != nil {
+		ls.mu.Unlock()
 		return false
 	}
 	ls.cause = cause
+	var canceled map[*lockContext]struct{}
 	if ls.listeners != nil {
 		ls.listeners.notify(cause)
+		canceled = ls.listeners.contexts
+		ls.listeners.contexts = nil
+	}
+	ls.mu.Unlock() // a parent may use the lock
+	for c := range canceled {
+		c.leaveParent()
 	}
 	return true
 }
@@ -128,15 +135,15 @@ func (ls *lease) done() <-chan struct{} {
 	return ls.listenersLocked().done
 }
 
-// addContext cancels c when the lease ends, or at once if it has ended.
-func (ls *lease) addContext(c *lockContext) {
+// addContext cancels c when the lease ends. It reports false if the lease has ended already.
+func (ls *lease) addContext(c *lockContext) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if ls.cause != nil {
-		c.cancel(ls.cause)
-		return
+		return false
 	}
 	ls.listenersLocked().contexts[c] = struct{}{}
+	return true
 }
 
 func (ls *lease) removeContext(c *lockContext) {

@@ -73,7 +73,7 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 // The nodes that fail are in [Listing.Failed]. If the others are no majority, List returns what it has
 // found together with [ErrNoQuorum].
 func (m *Manager) List(ctx context.Context, prefix string) (Listing, error) {
-	l := &lister{m: m, prefix: prefix}
+	l := &lister{m: m, prefix: strings.Clone(prefix)}
 	if m.cfg.KeyPrefix != "" {
 		l.maxOthers = maxPresumedLocks
 	}
@@ -83,7 +83,7 @@ func (m *Manager) List(ctx context.Context, prefix string) (Listing, error) {
 // ListAll is like [Manager.List], but reports every string that is short enough to be a lock. The result can
 // therefore include the names of the application's keys.
 func (m *Manager) ListAll(ctx context.Context, prefix string) (Listing, error) {
-	return m.list(ctx, &lister{m: m, prefix: prefix, maxOthers: math.MaxInt})
+	return m.list(ctx, &lister{m: m, prefix: strings.Clone(prefix), maxOthers: math.MaxInt})
 }
 
 const (
@@ -113,9 +113,8 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 	if err := cmp.Or(check.err, ctx.Err()); err != nil {
 		return Listing{}, m.wrapError(ctx, op, l.prefix, err)
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := m.requestContext(ctx)
 	defer cancel()
-	defer context.AfterFunc(m.ctx, cancel)()
 
 	l.failures = m.quorum.NewFailureSet()
 	l.silent = make([]atomic.Bool, len(m.quorum.Nodes))
@@ -180,7 +179,7 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []List
 		if ctx.Err() != nil {
 			break
 		}
-		resource := strings.TrimPrefix(key, l.m.cfg.KeyPrefix)
+		resource := l.m.cfg.resource(key)
 		if _, err := l.m.cfg.key(resource); err != nil || !strings.HasPrefix(key, l.m.cfg.KeyPrefix+l.prefix) {
 			continue
 		}

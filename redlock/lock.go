@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
@@ -32,7 +31,7 @@ func (l *Lock) Resource() string {
 	if l.isZero() {
 		return ""
 	}
-	return strings.TrimPrefix(l.record.Key, l.m.cfg.KeyPrefix)
+	return l.m.cfg.resource(l.record.Key)
 }
 
 // Token returns the value that proves ownership of the lock. See [Manager.Resume].

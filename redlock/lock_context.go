@@ -23,23 +23,23 @@ func (l *Lock) Done() <-chan struct{} {
 // If the lock's end has canceled the context of Extend, IsHeld or Unlock, an error that says why the lock has
 // ended does not match [context.Canceled]. A loss therefore does not look like a shutdown.
 //
+// The context uses parent until the lock ends, as any derived context does until it is canceled. When Unlock
+// has ended the lock, that use is over. An expiry or a loss ends it on another goroutine, so if a web framework
+// reuses parent, pass a copy from [context.WithCancel] and defer its cancel. [Manager.Do] does that for you.
+//
 // Each call keeps memory until the lock ends or parent is done, so call it once, outside any loop.
 func (l *Lock) Context(parent context.Context) context.Context {
 	// Canceling a context calls methods of its parent, which may use the lock. The lease cancels under
 	// its mutex, so it gets a context whose parent is ours.
 	ownParent, leaveParent := context.WithCancel(parent)
 	ctx, cancel := context.WithCancelCause(ownParent)
-	c := &lockContext{Context: ctx, cancel: cancel, parent: parent, lock: l}
-	if err := l.Err(); err != nil {
-		cancel(err)
+	c := &lockContext{Context: ctx, cancel: cancel, leaveParent: leaveParent, parent: parent, lock: l}
+	if !l.Valid() || !l.lease.addContext(c) {
+		cancel(l.Err())
 		leaveParent()
 		return c
 	}
-	l.lease.addContext(c)
-	context.AfterFunc(ctx, func() { // so that neither a long-lived lock nor its parent accumulates contexts
-		l.lease.removeContext(c)
-		leaveParent()
-	})
+	context.AfterFunc(ctx, func() { l.lease.removeContext(c) }) // so that a long-lived lock does not accumulate contexts
 	return c
 }
 
@@ -47,9 +47,10 @@ func (l *Lock) Context(parent context.Context) context.Context {
 // could never succeed, because it is canceled when the lock ends.
 type lockContext struct {
 	context.Context
-	cancel context.CancelCauseFunc
-	parent context.Context
-	lock   *Lock
+	cancel      context.CancelCauseFunc
+	leaveParent context.CancelFunc // follows cancel, and calls methods of parent
+	parent      context.Context
+	lock        *Lock
 }
 
 type lockContextKey struct{}

@@ -31,6 +31,11 @@ import (
 // argument, and [ErrClosed] after [Manager.Close]. If the context is done, any other error of
 // theirs also matches the context's error. [Lock.Context] describes the one exception. The context
 // bounds the call, never the lock.
+//
+// When a call has returned, the library no longer uses a string or a context that it was given, so a web
+// framework may reuse them. Names and tokens in locks, events, results and errors are copies. There are three
+// exceptions: [Lock.Context] uses its parent until the lock ends, and the value of [WithCarry] and the
+// arguments of a constructor, such as [New] or [ParseNodes], are kept as they are.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
 	createdAt time.Time
@@ -201,7 +206,7 @@ func (m *Manager) query(ctx context.Context, op, resource string, run func(key s
 	if t := v.Tally(); t.Won() || t.Rejected() {
 		return t.Won(), nil
 	}
-	return false, m.quorumError(ctx, op, resource, ErrNoQuorum, v)
+	return false, m.quorumError(ctx, op, m.cfg.resource(key), ErrNoQuorum, v)
 }
 
 // wrapError adds the operation, the resource and the context's error to the error of a call.

@@ -50,6 +50,7 @@ func WithMaxHold(d time.Duration) LockOption {
 // WithOwnerNote appends " (note)" to [Config.Owner] for this lock, so that [Manager.Inspect] and [Manager.List]
 // show what it is for. A note has 1 to 64 bytes and no control characters. It has no effect with [WithToken].
 func WithOwnerNote(note string) LockOption {
+	note = strings.Clone(note)
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(note != "" && len(note) <= maxNote, "WithOwnerNote",
 			"expected 1 to %d bytes, got %d", maxNote, len(note))
@@ -106,6 +107,7 @@ func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 func WithoutBarging() LockOption { return lockOptionFunc(func(o *lockOptions) { o.noBarging = true }) }
 
 // WithCarry attaches v to the lock, for [Lock.Carry], hooks and logs. It is not sent to the nodes.
+// It is not copied either, so it must not refer to memory that a web framework reuses after the request.
 func WithCarry(v any) LockOption { return lockOptionFunc(func(o *lockOptions) { o.carry = v }) }
 
 // WithFence gives the lock a fencing token, [Lock.Fence], which is greater than that of every
@@ -153,8 +155,8 @@ type lockOptions struct {
 
 // parse applies opts and the defaults in cfg, and validates the result.
 func (o *lockOptions) parse(cfg *Config, resource string, opts []LockOption) (err error) {
-	o.resource = resource
 	o.key, err = cfg.key(resource)
+	o.resource = cfg.resource(o.key)
 	o.check.add(err)
 	for i, opt := range opts {
 		if opt == nil {

@@ -3,6 +3,7 @@ package redlock
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/node"
@@ -32,7 +33,7 @@ func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...Lo
 		o.check.that(!o.shared, "WithShared", "not allowed with Resume, because a reader cannot be handed over")
 		o.check.add(checkToken(token))
 		_, generated := node.Owner(token)
-		o.token = token
+		o.token = strings.Clone(token)
 		o.callerChosen = !generated
 	})
 	return m.acquire(ctx, "resume", resource, withToken, (*acquisition).resume)

@@ -24,6 +24,7 @@ import (
 //
 // "Reusing a token" in docs/safety.md describes the risk that remains.
 func WithToken(token string) LockOption {
+	token = strings.Clone(token)
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(token != "", "token", "must not be empty; omit WithToken for a random token")
 		o.check.add(checkToken(token))

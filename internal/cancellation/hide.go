@@ -1,4 +1,5 @@
-// Package cancellation keeps the end of a lock from looking like the cancellation of a caller's context.
+// Package cancellation keeps the library's own cancellations apart from its caller's context. They neither use
+// that context after the call has returned, nor look like its cancellation.
 package cancellation
 
 import (
