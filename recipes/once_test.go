@@ -305,3 +305,13 @@ func TestOnce_MarkManagerClosed(t *testing.T) {
 		wantStart(t, true)(every(time.Hour, n.manager()).Do(t.Context(), work(0)))
 	})
 }
+
+// A call that falls back to Config.TTL still waits for the previous run, for one and a half of its period's TTL.
+func TestOnce_FallbackWaits(t *testing.T) {
+	simulateEach(t, fallbacks, func(t *testing.T, n *network, cfg redlock.Config) {
+		previous, err := n.manager().Lock(t.Context(), "job", redlock.WithTTL(time.Second), redlock.WithAutoRenew())
+		require.NoError(t, err)
+		time.AfterFunc(14*time.Second, func() { _ = previous.Unlock(t.Context()) })
+		wantStart(t, true)(every(time.Hour, n.start(cfg).m).Run(t.Context(), work(0)))
+	})
+}

@@ -22,6 +22,8 @@ const (
 	maxRunTTL = 10 * time.Second
 )
 
+func periodTTL(period time.Duration) time.Duration { return min(max(period/4, minRunTTL), maxRunTTL) }
+
 // A runLock keeps the runs of a job from overlapping.
 type runLock struct {
 	m      *redlock.Manager
@@ -39,7 +41,7 @@ func newRunLock(m *redlock.Manager, name string, period time.Duration, opts []re
 	l := &runLock{m: m, name: name, period: period}
 	l.opts = withOptions(opts, redlock.WithAutoRenew(), unlimitedAttempts) // rejects WithNoExpiry
 	if period > 0 {
-		l.ttl = min(max(period/4, minRunTTL), maxRunTTL)
+		l.ttl = periodTTL(period)
 	}
 	if ttl, margin := m.Timing(); margin > l.ttl/2 && ttl > l.ttl { // too little validity would remain
 		l.ttl = 0
@@ -72,17 +74,18 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 }
 
 // crashWait returns how long to wait for the lock of a crashed run to expire. A live run renews it.
-// With a node down, a key on a minority can block the next run, so the longest TTL counts.
+// With a node down, a key on a minority can block the next run, so the longest TTL counts. The period's TTL
+// counts even if the lock does not use it, because in an outage the nodes report none.
 func (l *runLock) crashWait(ctx context.Context) time.Duration {
 	state, _ := l.m.Inspect(ctx, l.name) // a partial state is enough
-	longest := l.ttl
+	var longest time.Duration
 	for _, node := range state.Nodes {
 		longest = max(longest, node.Remaining)
 	}
 	if l.period == 0 {
 		return max(longest, maxRunTTL) * 3 / 2
 	}
-	return min(longest*3/2, l.period/2)
+	return min(max(longest, periodTTL(l.period))*3/2, l.period/2)
 }
 
 const (
