@@ -179,13 +179,19 @@ func (s *sentinelResolver) chooseLocked(reports []sentinelReport) (best direct.M
 		}
 	}
 	// An older epoch is stale, unless a majority reports it because the master was reconfigured.
-	// In a search, one Sentinel is no such majority. The search would end at a stale one, whose master replies.
-	contradicted := s.searching && best.Address != s.last.Address && time.Since(s.lastAt) < sentinelMemory
-	reconfigured := support[best.Address] >= vote.Majority(len(reports)) && !contradicted
+	reconfigured := support[best.Address] >= vote.Majority(len(reports)) && !s.contradictedLocked(best)
 	if best.Epoch < s.last.Epoch && !reconfigured {
 		return direct.Master{}
 	}
 	return best
+}
+
+// contradictedLocked reports whether, in a search, another Sentinel has recently reported another master. One
+// Sentinel is then no majority, because the search would end at a stale one, whose master replies.
+func (s *sentinelResolver) contradictedLocked(report direct.Master) bool {
+	sameSentinel := report.Reporter != "" && report.Reporter == s.last.Reporter
+	recent := time.Since(s.lastAt) < sentinelMemory
+	return s.searching && report.Address != s.last.Address && !sameSentinel && recent
 }
 
 // newErrorLocked says why each Sentinel's report is unusable. It is a *ConfigError if a setting is the cause.

@@ -15,6 +15,8 @@ type Sentinel struct{ transport *Transport }
 type Master struct {
 	Address string
 	Epoch   uint64 // the configuration epoch; 0 if there was no failover or an ACL hides it
+
+	Reporter string // the run_id of the Sentinel; empty if an ACL hides it
 }
 
 // ErrUnknownMaster means that a Sentinel monitors no master of the requested name.
@@ -35,7 +37,11 @@ func (s *Sentinel) Lookup(name string, done func(Master, error)) {
 	}, "SENTINEL", "MASTER", name)
 	s.transport.query(func(r *link.Result) {
 		address, err := masterAddress(r)
-		done(Master{address, epoch}, err)
+		master := Master{Address: address, Epoch: epoch}
+		if c := s.transport.conn; c != nil { // results are delivered under the transport's mutex
+			master.Reporter = c.server.RunID
+		}
+		done(master, err)
 	}, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
 }
 
