@@ -21,9 +21,10 @@ const (
 	sentinelPoll       = time.Second
 	maxSentinelRedials = 3 // as many as a transport makes without a delay
 
-	// sentinelMemory is how long a report outranks older epochs behind a single address. It lasts for more than
-	// ten probes, of which one usually meets that Sentinel again, unless the Sentinels have been reset.
-	sentinelMemory = 10 * time.Second
+	// sentinelMemory is how long a report outranks older epochs behind a single address, beyond the time that a dial
+	// of its master can take. It lasts for ten probes or more, of which one usually meets that Sentinel again,
+	// unless the Sentinels have been reset.
+	sentinelMemory = 8 * time.Second
 )
 
 // A sentinelResolver discovers the master of one node. It implements [link.Resolver].
@@ -34,7 +35,7 @@ const (
 type sentinelResolver struct {
 	master    string
 	field     string        // the node's path in the configuration
-	timeout   time.Duration // for the first reply
+	timeout   time.Duration // for the first reply, and for connecting to the master
 	addresses []string
 	sentinels []*direct.Sentinel
 
@@ -190,7 +191,7 @@ func (s *sentinelResolver) chooseLocked(reports []sentinelReport) (best direct.M
 // Sentinel is then no majority, because the search would end at a stale one, whose master replies.
 func (s *sentinelResolver) contradictedLocked(report direct.Master) bool {
 	sameSentinel := report.Reporter != "" && report.Reporter == s.last.Reporter
-	recent := time.Since(s.lastAt) < sentinelMemory
+	recent := time.Since(s.lastAt) < s.timeout+sentinelMemory
 	return s.searching && report.Address != s.last.Address && !sameSentinel && recent
 }
 
