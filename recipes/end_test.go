@@ -279,3 +279,18 @@ func TestEnd_LossFoundByUnlock(t *testing.T) {
 		}))
 	})
 }
+
+// A deadline that passes while the function stops does not make the end of the lock look like a shutdown.
+func TestEnd_DeadlineWhileStopping(t *testing.T) {
+	calls := map[string]recipe{"Do": inDo, "DoAll": inGroup, "Semaphore": withPermit, "Once": onceAnHour, "Job": forKey}
+	simulateEach(t, calls, func(t *testing.T, n *network, run recipe) {
+		ctx := timeout(t, time.Second)
+		err := run(ctx, n.manager(), func(work context.Context, _ *redlock.Lock) error {
+			<-work.Done()
+			<-ctx.Done()
+			return work.Err()
+		}, redlock.WithMaxHold(endMaxHold))
+		require.ErrorIs(t, err, redlock.ErrExpired, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, context.Canceled)
+	})
+}

@@ -7,6 +7,12 @@ import (
 	"errors"
 )
 
+// IsForeign reports whether err matches [context.Canceled] although ctx has not been canceled. A deadline that
+// has passed is no cancellation.
+func IsForeign(ctx context.Context, err error) bool {
+	return errors.Is(err, context.Canceled) && !errors.Is(ctx.Err(), context.Canceled)
+}
+
 // Hide returns an error that matches all that err does, except [context.Canceled]. Callers then do not take a
 // lost lock for a shutdown.
 func Hide(err error) error { return hidden{err} }
