@@ -29,17 +29,24 @@ func (l *Lock) Done() <-chan struct{} {
 //
 // Each call keeps memory until the lock ends or parent is done, so call it once, outside any loop.
 func (l *Lock) Context(parent context.Context) context.Context {
-	// Canceling a context calls methods of its parent, which may use the lock. The lease cancels under
-	// its mutex, so it gets a context whose parent is ours.
-	ownParent, leaveParent := context.WithCancel(parent)
+	c := l.newContext(context.WithCancel(parent))
+	if !l.isZero() { // a long-lived lock must not accumulate contexts
+		context.AfterFunc(c.Context, func() { l.lease.removeContext(c) })
+	}
+	return c
+}
+
+// newContext returns a context that is canceled when the lock ends, and then calls leaveParent.
+//
+// Canceling a context calls methods of its parent. The lease cancels under its mutex, and a caller's context
+// may use the lock, so ownParent must be our own copy of that.
+func (l *Lock) newContext(ownParent context.Context, leaveParent context.CancelFunc) *lockContext {
 	ctx, cancel := context.WithCancelCause(ownParent)
-	c := &lockContext{Context: ctx, cancel: cancel, leaveParent: leaveParent, parent: parent, lock: l}
+	c := &lockContext{Context: ctx, cancel: cancel, leaveParent: leaveParent, parent: ownParent, lock: l}
 	if !l.Valid() || !l.lease.addContext(c) {
 		cancel(l.Err())
 		leaveParent()
-		return c
 	}
-	context.AfterFunc(ctx, func() { l.lease.removeContext(c) }) // so that a long-lived lock does not accumulate contexts
 	return c
 }
 
@@ -48,7 +55,7 @@ func (l *Lock) Context(parent context.Context) context.Context {
 type lockContext struct {
 	context.Context
 	cancel      context.CancelCauseFunc
-	leaveParent context.CancelFunc // follows cancel, and calls methods of parent
+	leaveParent context.CancelFunc // follows cancel, outside the lease's mutex
 	parent      context.Context
 	lock        *Lock
 }
