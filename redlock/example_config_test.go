@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
 	"os"
@@ -27,6 +28,23 @@ func ExampleNew() {
 	}
 	defer m.Close(context.Background())
 	// Output:
+}
+
+// This example reads the section "locks" from a loader such as viper or koanf.
+func ExampleConfig_loader() {
+	// Setup: v.AllSettings()["locks"] with viper, or k.Get("locks") with koanf.
+	section := map[string]any{"nodes": []any{"redis://10.0.0.1"}, "key_prefix": "lock:", "margin": 2}
+
+	data, err := json.Marshal(section)
+	if err != nil {
+		log.Fatal(err)
+	}
+	var cfg redlock.Config
+	if err := json.Unmarshal(data, &cfg); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(cfg.KeyPrefix, cfg.Margin)
+	// Output: lock: 2s
 }
 
 func ExampleConfig_UnmarshalJSON() {
