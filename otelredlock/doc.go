@@ -9,6 +9,9 @@
 // one that replaces a closed Manager. Separate hooks track nodes separately, so
 // the status of a shared node would add up to 2.
 //
+// A second WithHooks replaces the first. To add a hook of your own, wrap the one
+// that Hooks has returned, as its example "OwnHook" does.
+//
 // # Metrics
 //
 // Durations are histograms in seconds, with buckets from 0.1 ms to 60 s.
@@ -17,7 +20,7 @@
 //	redlock.wait.duration      acquisitions that had to wait
 //	redlock.extend.duration    Extend and ExtendBy calls
 //	redlock.renewal.duration   automatic renewals
-//	redlock.release.duration   releases by Unlock or Do
+//	redlock.release.duration   releases by Unlock, Do or Detach
 //	redlock.hold.duration      time from acquisition to release, expiry or loss
 //	redlock.lock.held          locks currently held
 //	redlock.lock.losses        locks that expired or were lost before release
@@ -61,6 +64,10 @@
 // accompanies each measurement of the corresponding duration. It is created when
 // the call completes, backdated to the start of the call, as a child of the span
 // in the call's context. The attribute redlock.resource holds the resource name.
+//
+// A lock that expires, or that a renewal finds lost, is in the metrics but has no
+// span, because no call has ended it. Nor does a later Unlock of it have one.
+// Detach counts as a release, and its span has no parent.
 //
 // The span of a failed call has status Error, with the error message as its
 // description.

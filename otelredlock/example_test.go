@@ -64,3 +64,33 @@ func ExampleHooks() {
 	// redlock acquire: redlock.resource=report redlock.outcome=taken
 	// the first metric: redlock.acquire.duration
 }
+
+// A second WithHooks would replace the first, so a hook of your own wraps the
+// one that records the metrics.
+func ExampleHooks_ownHook() {
+	ctx := context.Background()
+	q, err := redlocktest.Start(3)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer q.Close()
+
+	hooks, err := otelredlock.Hooks()
+	if err != nil {
+		log.Fatal(err)
+	}
+	record := hooks.Acquired
+	hooks.Acquired = func(e redlock.LockEvent) {
+		record(e)
+		fmt.Println("acquired", e.Resource)
+	}
+	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}, redlock.WithHooks(hooks))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer m.Close(ctx)
+	if _, err := m.TryLock(ctx, "report"); err != nil {
+		log.Fatal(err)
+	}
+	// Output: acquired report
+}

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/metric/noop"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -97,6 +98,27 @@ func TestHooks_Outcomes(t *testing.T) {
 			"redlock acquire Unset ok": 7, "redlock acquire Unset taken": 1, "redlock extend Error lost": 1,
 			"redlock release Unset ok": 2, "redlock release Error lost": 1, "redlock release Error no_quorum": 1,
 		})
+	})
+}
+
+// A loss that a renewal finds is measured without a span, and Detach counts as a release.
+func TestHooks_EndsWithoutUnlock(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, tel, q := t.Context(), newTelemetry(t), redlocktest.New(t, 1)
+		m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), AutoRenew: true}, redlock.WithHooks(tel.hooks))
+		require.NoError(t, err)
+		defer m.Close(ctx)
+		lock, err := m.TryLock(ctx, "a")
+		require.NoError(t, errors.Join(err, q.Manager.ForceUnlock(ctx, "a")))
+		faketime.Advance(time.Minute)
+		require.ErrorIs(t, lock.Unlock(ctx), redlock.ErrLost)
+		lock, err = m.TryLock(ctx, "a")
+		require.NoError(t, errors.Join(err, lock.Detach()))
+
+		tel.wantMetric("redlock.lock.losses", counts{failed("lost"): 1, failed("expired"): 0})
+		tel.wantMetric("redlock.release.duration", counts{ended("ok"): 1})
+		tel.wantSpans(trace.SpanContext{}, counts{"redlock acquire Unset ok": 2, "redlock release Unset ok": 1})
 	})
 }
 

@@ -327,3 +327,15 @@ func TestHooks_Waited(t *testing.T) {
 		o.requireEvents(t, "acquired b")
 	}, redlock.WithHooks(o.hooks()))
 }
+
+// A second WithHooks replaces the first, even the functions that it leaves nil.
+func TestHooks_Replaced(t *testing.T) {
+	t.Parallel()
+	var called []string
+	first := redlock.WithHooks(redlock.Hooks{Acquired: func(redlock.LockEvent) { called = append(called, "first") }})
+	second := redlock.WithHooks(redlock.Hooks{Released: func(redlock.LockEvent) { called = append(called, "second") }})
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(t.Context(), "a", noWork))
+		require.Equal(t, "hooks", strings.Join(called, " "), "second")
+	}, first, second)
+}
