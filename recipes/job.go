@@ -117,6 +117,10 @@ func (j Job) RunAt(
 }
 
 // RunKey runs the job for a key of the caller's choice, such as a local date or the ID of a message.
+//
+// Different keys run one at a time, because they share the lock on Name. To handle messages in parallel, put
+// the ID into Name too. If a queue redelivers a message whose run has failed, RunKey returns false and nil, as for
+// any run that has started, unless fn had returned [ErrNotStarted].
 func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
