@@ -37,7 +37,8 @@
 //   - gocron does not stop a job whose lock is lost. To prevent an overlap after a network partition,
 //     a job must use [Locker.Context] or [Elector.Context], and [redlock.Config.Margin] must cover the
 //     time that it needs to stop.
-//   - [redlock.WithMaxHold] limits the ownership, which lasts for many runs, and not one run.
+//   - [redlock.WithMaxHold] limits the ownership, which lasts for many runs, and not one run. During the
+//     Margin that follows, nobody owns the job, so a run that is due then is late or skipped.
 //   - [redlock.Manager.Close] releases the locks even if a job is still running.
 //   - An Elector relies on gocron's singleton mode. Runs can overlap if StopJobs times out, or if a running
 //     job is updated, or removed and added again. A Locker prevents both.

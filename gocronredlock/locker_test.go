@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/redlock-go/redlock/gocronredlock"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
@@ -76,5 +77,26 @@ func TestLocker_ReusedName(t *testing.T) {
 		ctx, cancel := locker.Context(t.Context(), "job")
 		defer cancel()
 		require.NoError(t, context.Cause(ctx))
+	})
+}
+
+// Nobody owns a job during the margin after WithMaxHold.
+func TestLocker_Margin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), TTL: time.Minute, Margin: 20 * time.Second})
+		require.NoError(t, err)
+		defer m.Close(t.Context())
+		locker, err := gocronredlock.NewLocker(m, redlock.WithMaxHold(time.Minute))
+		require.NoError(t, err)
+		run, err := locker.Lock(t.Context(), "job")
+		require.NoError(t, err)
+		require.NoError(t, run.Unlock(t.Context()))
+
+		faketime.Advance(time.Minute + time.Second)
+		start := time.Now()
+		_, err = locker.Lock(t.Context(), "job")
+		require.NoError(t, err)
+		require.Between(t, "delay of the next run", time.Since(start), 19*time.Second, 20*time.Second)
 	})
 }

@@ -139,3 +139,17 @@ func TestMargin_Detach(t *testing.T) {
 		requirelock.Held(t, resumed)
 	})
 }
+
+// During the margin, the token's next user is told that it holds the lock, but a lock that it resumes is released.
+func TestMargin_ResumedElsewhere(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, withMargin, func(t *testing.T, r *rig) {
+		old, other := r.lockUntilMargin(jobToken), r.newManager(withMargin)
+		_, err := other.TryLock(t.Context(), "a", jobToken)
+		require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
+		_, err = other.Resume(t.Context(), "a", old.Token())
+		require.NoError(t, err)
+		faketime.Advance(withMargin.Margin)
+		r.requireKeys("a", 0)
+	})
+}
