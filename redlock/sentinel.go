@@ -22,8 +22,8 @@ const (
 	maxSentinelRedials = 3 // as many as a transport makes without a delay
 
 	// sentinelMemory is how long a report outranks older epochs behind a single address, beyond the time that a dial
-	// of its master can take. It lasts for ten probes or more, of which one usually meets that Sentinel again,
-	// unless the Sentinels have been reset.
+	// of its master can take. It lasts for ten probes of Sentinels that reply, of which one usually meets that
+	// Sentinel again.
 	sentinelMemory = 8 * time.Second
 )
 
@@ -191,7 +191,7 @@ func (s *sentinelResolver) chooseLocked(reports []sentinelReport) (best direct.M
 // Sentinel is then no majority, because the search would end at a stale one, whose master replies.
 func (s *sentinelResolver) contradictedLocked(report direct.Master) bool {
 	sameSentinel := report.Reporter != "" && report.Reporter == s.last.Reporter
-	recent := time.Since(s.lastAt) < s.timeout+sentinelMemory
+	recent := time.Since(s.lastAt)-sentinelMemory < s.timeout // their sum could overflow
 	return s.searching && report.Address != s.last.Address && !sameSentinel && recent
 }
 
