@@ -290,7 +290,7 @@ func TestEnd_DeadlineWhileStopping(t *testing.T) {
 			<-ctx.Done()
 			return work.Err()
 		}, redlock.WithMaxHold(endMaxHold))
-		require.ErrorIs(t, err, redlock.ErrExpired, context.DeadlineExceeded)
+		require.ErrorIs(t, err, redlock.ErrExpired, redlock.ErrReleaseFailed, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, context.Canceled)
 	})
 }
