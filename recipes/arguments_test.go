@@ -203,7 +203,7 @@ var situations = map[string]func(*network, *request){
 }
 
 // When a call has returned, the library no longer uses the strings and the context that it was given.
-func TestArguments(t *testing.T) {
+func TestArguments_Reused(t *testing.T) {
 	for callName, call := range publicCalls {
 		for transport, onClients := range map[string]bool{"address": false, "client": true} {
 			t.Run(callName+"/"+transport, func(t *testing.T) {

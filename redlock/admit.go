@@ -42,7 +42,7 @@ func (m *Manager) Admit(ctx context.Context) error {
 
 // admitReachable admits the incarnation that each node has now, and returns how many it admitted.
 func (m *Manager) admitReachable(ctx context.Context) int {
-	ctx, cancel := m.requestContext(ctx)
+	ctx, cancel := m.clientContext(ctx)
 	defer cancel()
 	r := m.quorum.NewRound()
 	for i, n := range m.quorum.Nodes {

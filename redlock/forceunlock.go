@@ -122,7 +122,7 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	if err := cmp.Or(check.err, ctx.Err()); err != nil {
 		return 0, m.wrapError(ctx, op, prefix, err)
 	}
-	ctx, cancel := m.requestContext(ctx)
+	ctx, cancel := m.clientContext(ctx)
 	defer cancel()
 
 	failures := m.quorum.NewFailureSet()

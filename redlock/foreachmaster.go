@@ -26,7 +26,7 @@ func (m *Manager) ForEachMaster(ctx context.Context, f func(node string, client 
 	if f == nil {
 		return configErrorf("f", "expected a function, got nil")
 	}
-	ctx, cancel := m.requestContext(ctx)
+	ctx, cancel := m.clientContext(ctx)
 	defer cancel()
 
 	m.quorum.RunOnAll(ctx, node.Ping(), vote.FixedTimeout(scanPingTimeout)) // detects a cluster

@@ -113,7 +113,7 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 	if err := cmp.Or(check.err, ctx.Err()); err != nil {
 		return Listing{}, m.wrapError(ctx, op, l.prefix, err)
 	}
-	ctx, cancel := m.requestContext(ctx)
+	ctx, cancel := m.clientContext(ctx)
 	defer cancel()
 
 	l.failures = m.quorum.NewFailureSet()

@@ -190,7 +190,7 @@ func (s *sentinelResolver) chooseLocked(reports []sentinelReport) (best direct.M
 // contradictedLocked reports whether, in a search, another Sentinel has recently reported another master. One
 // Sentinel is then no majority, because the search would end at a stale one, whose master replies.
 func (s *sentinelResolver) contradictedLocked(report direct.Master) bool {
-	sameSentinel := report.Reporter != "" && report.Reporter == s.last.Reporter
+	sameSentinel := report.SentinelRunID != "" && report.SentinelRunID == s.last.SentinelRunID
 	recent := time.Since(s.lastAt)-sentinelMemory < s.timeout // their sum could overflow
 	return s.searching && report.Address != s.last.Address && !sameSentinel && recent
 }

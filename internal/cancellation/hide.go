@@ -7,9 +7,9 @@ import (
 	"errors"
 )
 
-// IsForeign reports whether err matches [context.Canceled] although ctx has not been canceled. A deadline that
+// NotByCaller reports whether err matches [context.Canceled] although ctx has not been canceled. A deadline that
 // has passed is no cancellation.
-func IsForeign(ctx context.Context, err error) bool {
+func NotByCaller(ctx context.Context, err error) bool {
 	return errors.Is(err, context.Canceled) && !errors.Is(ctx.Err(), context.Canceled)
 }
 

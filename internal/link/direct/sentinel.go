@@ -16,7 +16,7 @@ type Master struct {
 	Address string
 	Epoch   uint64 // the configuration epoch; 0 if there was no failover or an ACL hides it
 
-	Reporter string // the run_id of the Sentinel; empty if an ACL hides it
+	SentinelRunID string // empty if an ACL hides it
 }
 
 // ErrUnknownMaster means that a Sentinel monitors no master of the requested name.
@@ -39,7 +39,7 @@ func (s *Sentinel) Lookup(name string, done func(Master, error)) {
 		address, err := masterAddress(r)
 		master := Master{Address: address, Epoch: epoch}
 		if c := s.transport.conn; c != nil { // results are delivered under the transport's mutex
-			master.Reporter = c.server.RunID
+			master.SentinelRunID = c.server.RunID
 		}
 		done(master, err)
 	}, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)

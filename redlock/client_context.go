@@ -8,10 +8,10 @@ import (
 	"github.com/redlock-go/redlock/internal/cancellation"
 )
 
-// requestContext returns the context for the requests that a call makes through a go-redis client. They can
+// clientContext returns the context for the requests that a call makes through a go-redis client. They can
 // outlive the call, because a user's client may ignore its context. The context is canceled with parent, by Close,
 // and by cancel, which the call must defer. After cancel, it no longer uses parent, even for values.
-func (m *Manager) requestContext(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
+func (m *Manager) clientContext(parent context.Context) (ctx context.Context, cancel context.CancelFunc) {
 	borrowed, cancelBorrowed := cancellation.Borrow(parent)
 	revocable := &revocableContext{Context: borrowed}
 	revocable.deadline, revocable.hasDeadline = parent.Deadline()
