@@ -9,9 +9,6 @@
 // one that replaces a closed Manager. Separate hooks track nodes separately, so
 // the status of a shared node would add up to 2.
 //
-// A second WithHooks replaces the first. To add a hook of your own, wrap the one
-// that Hooks has returned, as its example "OwnHook" does.
-//
 // # Metrics
 //
 // Durations are histograms in seconds, with buckets from 0.1 ms to 60 s.

@@ -84,7 +84,8 @@ func ExampleHooks_ownHook() {
 		record(e)
 		fmt.Println("acquired", e.Resource)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}, redlock.WithHooks(hooks))
+	cfg := redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second} // the timeout is for slow test machines
+	m, err := redlock.New(cfg, redlock.WithHooks(hooks))
 	if err != nil {
 		log.Fatal(err)
 	}

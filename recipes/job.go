@@ -54,7 +54,8 @@ const (
 // The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says.
 // By default they wait until the lock of a crashed run would have expired: one and a half TTLs, and half
 // the period at most. They always wait for at least a second. The TTL defaults as for [Once.Do], or
-// to [redlock.Config.TTL] without a period.
+// to [redlock.Config.TTL] without a period. For the wait, the period's default TTL counts, or what remains
+// of the earlier run's if that is longer.
 type Job struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
@@ -119,8 +120,8 @@ func (j Job) RunAt(
 // RunKey runs the job for a key of the caller's choice, such as a local date or the ID of a message.
 //
 // Different keys run one at a time, because they share the lock on Name. To handle messages in parallel, put
-// the ID into Name too. If a queue redelivers a message whose run has failed, RunKey returns false and nil, as for
-// any run that has started, unless fn had returned [ErrNotStarted].
+// the ID into Name too. A message is handled at most once: a redelivery gets false and nil, even if the first
+// run has failed or is still in progress, unless fn has already returned [ErrNotStarted].
 func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

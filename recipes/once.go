@@ -32,9 +32,9 @@ type Once struct {
 // returns false and nil if another caller has this period, or if the previous run is still in progress.
 //
 // If fn fails or the process crashes, the period is not repeated, unless fn returns [ErrNotStarted]. If
-// the previous run still has the lock, it may have crashed, so Do waits for up to one and a half
-// TTLs, and for half the period at most. [redlock.WithWait] replaces that time. It also makes Do
-// wait through an outage, for a third of the period at most, after which another caller's mark may be gone.
+// the previous run still has the lock, it may have crashed, so Do waits for as long as a [Job] does.
+// [redlock.WithWait] replaces that time. It also makes Do wait through an outage, for a third of the period
+// at most, after which another caller's mark may be gone.
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.

@@ -29,8 +29,8 @@ const (
 //
 // The Unmarshal methods of viper and koanf bypass that decoding. They reject URIs, silently drop settings such as
 // key_prefix, restart_guard and ssl, and read "margin: 2" as 2ns. Encode the section as JSON instead, and decode
-// that, as the example does. With viper, take it from v.AllSettings()["locks"], because Get ignores overrides
-// from the environment.
+// that, as in the example "Loader". With viper, take it from v.AllSettings()["locks"], because Get ignores
+// overrides from the environment.
 type Config struct {
 	// Nodes are the independent servers that vote. A lock needs more than half of them, so an odd
 	// number is best. If Nodes is nil, the default is redis://localhost:6379, and New logs a

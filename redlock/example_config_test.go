@@ -43,6 +43,9 @@ func ExampleConfig_loader() {
 	if err := json.Unmarshal(data, &cfg); err != nil {
 		log.Fatal(err)
 	}
+	if cfg.Nodes == nil { // New would use localhost
+		log.Fatal("no nodes are configured")
+	}
 	fmt.Println(cfg.KeyPrefix, cfg.Margin)
 	// Output: lock: 2s
 }

@@ -20,7 +20,7 @@ import (
 // Another manager may use it, even for an attempt that fails, only once Unlock has returned nil,
 // the lock's TTL has passed or its holder has exited.
 // If Unlock returns [ErrNoQuorum], call it again.
-// After [ErrAlreadyHeld], [Manager.Resume] takes over the lock, but must not during the margin after [WithMaxHold].
+// After [ErrAlreadyHeld], [Manager.Resume] can take over the lock if its holder has exited or detached.
 //
 // "Reusing a token" in docs/safety.md describes the risk that remains.
 func WithToken(token string) LockOption {
