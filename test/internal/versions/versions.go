@@ -25,12 +25,13 @@ const (
 	WithObserve      = "200381b22db1b348c62636abdaa67879836aaaeb"
 	WithSafeRepair   = "47c67c206d9b0466faf7b0908ed512e3ecadf7ff" // no repair after a known loss
 	WithMinorityRule = "2398113e81c5b778576386a8796c33092f4712fd" // a misconfigured minority does not end Observe
+	WithEndedLocks   = "88291e08f0d31acfd477769baf85db3d4387cddd" // nothing starts under a lock that has ended
 )
 
 // released lists them in order.
 var released = []string{
 	BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile, WithObserve, WithSafeRepair,
-	WithMinorityRule,
+	WithMinorityRule, WithEndedLocks,
 }
 
 // Current is the version of the working tree.
