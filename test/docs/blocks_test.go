@@ -39,18 +39,26 @@ func TestBlocks_ServerConfig(t *testing.T) {
 		t.Run(kind.Name, func(t *testing.T) {
 			t.Parallel()
 			for _, block := range pages.Blocks(t, root, "conf") {
-				lines := strings.Split(block.Text, "\n")
-				server := servers.Start(t, kind, servers.Options{Config: lines})
-				for _, line := range lines {
-					name, want, _ := strings.Cut(line, " ")
-					got, err := server.Client.ConfigGet(t.Context(), name).Result()
-					if err != nil || got[name] != strings.Trim(want, `"`) {
-						t.Errorf("%s:%d: %s: the server has %q, %v", block.Page, block.Line, line, got, err)
-					}
+				server := servers.Start(t, kind, servers.Options{Config: strings.Split(block.Text, "\n")})
+				if err := checkSettings(t, server, block.Text); err != nil {
+					t.Errorf("%s:%d: %v", block.Page, block.Line, err)
 				}
 			}
 		})
 	}
+}
+
+// checkSettings returns an error for each line of a configuration file that is not in effect on the server.
+func checkSettings(t *testing.T, server *servers.Server, settings string) error {
+	var errs []error
+	for line := range strings.SplitSeq(settings, "\n") {
+		name, want, _ := strings.Cut(line, " ")
+		got, err := server.Client.ConfigGet(t.Context(), name).Result()
+		if err != nil || got[name] != strings.Trim(want, `"`) {
+			errs = append(errs, fmt.Errorf("%s: the server has %q, %v", line, got, err))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // A server accepts every command in a block of Redis commands.
@@ -70,6 +78,9 @@ func TestBlocks_RedisCommands(t *testing.T) {
 func runCommand(t *testing.T, server *servers.Server, line string) *redis.Cmd {
 	var args []any
 	for _, arg := range strings.Fields(line) {
+		if arg == `""` {
+			arg = ""
+		}
 		args = append(args, arg)
 	}
 	return server.Client.Do(t.Context(), args...)

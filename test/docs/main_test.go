@@ -12,11 +12,13 @@ package docs_test
 import (
 	"context"
 	"log"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
@@ -48,4 +50,15 @@ func newManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
 	require.NoError(t, err)
 	t.Cleanup(func() { m.Close(context.Background()) })
 	return m
+}
+
+// section returns the text of a page from a heading to the next one of any level.
+func section(t *testing.T, page, heading string) pages.Page {
+	t.Helper()
+	_, text, found := strings.Cut(readFile(t, page), "# "+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no heading %q", page, heading)
+	}
+	text, _, _ = strings.Cut(text, "\n#")
+	return pages.Page{Name: page, Text: text}
 }

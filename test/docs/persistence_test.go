@@ -15,17 +15,20 @@ import (
 
 const savedKeys = 100
 
-// The steps of "Server settings" in docs/deployment.md keep the data of a server. The settings alone do not.
+// oldSettings differ from each of the advised ones.
+var oldSettings = []string{"appendfsync everysec", "save 3600 1", "maxmemory-policy volatile-lru", "timeout 300"}
+
+// The steps of "A server that is in use" in docs/deployment.md apply the advised settings without a restart. The
+// server then keeps both its data and the settings through one.
 func TestPersistence_ExistingData(t *testing.T) {
 	t.Parallel()
-	_, text, _ := strings.Cut(readFile(t, "docs/deployment.md"), "## Server settings\n")
-	text, _, _ = strings.Cut(text, "\n#")
-	section := pages.Page{Text: text}
-	blocks := section.Blocks()
+	steps := section(t, "docs/deployment.md", "A server that is in use")
+	blocks := steps.Blocks()
 	require.Equal(t, "blocks in the section", len(blocks), 2)
-	commands, settings := strings.Split(blocks[0].Text, "\n"), blocks[1].Text
+	commands := strings.Split(blocks[0].Text, "\n")
 	isOther := func(span string) bool { return !strings.HasPrefix(span, "aof_") }
-	awaited := slices.DeleteFunc(pages.Spans(section.Prose()), isOther)
+	awaited := slices.DeleteFunc(pages.Spans(steps.Prose()), isOther)
+	require.Equal(t, "awaited fields", len(awaited), 4)
 
 	for _, kind := range servers.All() {
 		t.Run(kind.Name, func(t *testing.T) {
@@ -41,17 +44,44 @@ func TestPersistence_ExistingData(t *testing.T) {
 				}
 				return nil
 			})
-			require.Equal(t, "keys after all steps", restartWith(t, server, settings), savedKeys)
+			for line := range strings.Lines(blocks[1].Text) {
+				require.NoError(t, runCommand(t, server, line).Err())
+			}
+			require.NoError(t, checkSettings(t, server, advisedSettings(t)))
+			require.NoError(t, server.Client.Set(t.Context(), "after the snapshot", 1, 0).Err())
+			require.Equal(t, "keys after a restart", restart(t, server), savedKeys+1)
+			require.NoError(t, checkSettings(t, server, advisedSettings(t)))
 		})
 	}
+}
+
+// The advised settings empty a server if they are only added to its file.
+func TestPersistence_FileAlone(t *testing.T) {
+	t.Parallel()
 	server := startWithSnapshot(t, servers.Redis70)
-	require.Equal(t, "keys after a plain restart", restartWith(t, server, ""), savedKeys)
-	require.Equal(t, "keys after the settings alone", restartWith(t, server, settings), 0)
+	require.Equal(t, "keys after a plain restart", restart(t, server), savedKeys)
+	addToFile(t, server, advisedSettings(t))
+	require.Equal(t, "keys after the settings alone", restart(t, server), 0)
+}
+
+// CONFIG REWRITE, which Sentinel sends with each change of role, undoes the settings that are only in the file.
+func TestPersistence_FileRewritten(t *testing.T) {
+	t.Parallel()
+	server := startWithSnapshot(t, servers.Redis70)
+	addToFile(t, server, advisedSettings(t))
+	require.NoError(t, server.Client.ConfigRewrite(t.Context()).Err())
+	server.Restart(t)
+	require.NoError(t, checkSettings(t, server, strings.Join(oldSettings, "\n")))
+}
+
+func advisedSettings(t *testing.T) string {
+	t.Helper()
+	return section(t, "docs/deployment.md", "Server settings").Blocks()[0].Text
 }
 
 func startWithSnapshot(t *testing.T, kind servers.Kind) *servers.Server {
 	t.Helper()
-	server := servers.Start(t, kind, servers.Options{})
+	server := servers.Start(t, kind, servers.Options{Config: oldSettings})
 	for i := range savedKeys {
 		require.NoError(t, server.Client.Set(t.Context(), fmt.Sprint("key:", i), i, 0).Err())
 	}
@@ -59,13 +89,18 @@ func startWithSnapshot(t *testing.T, kind servers.Kind) *servers.Server {
 	return server
 }
 
-// restartWith adds settings to the configuration file, restarts the server, and returns the number of its keys.
-func restartWith(t *testing.T, server *servers.Server, settings string) int64 {
+// addToFile appends settings to the server's configuration file.
+func addToFile(t *testing.T, server *servers.Server, settings string) {
 	t.Helper()
 	file := filepath.Join(server.Client.ConfigGet(t.Context(), "dir").Val()["dir"], "server.conf")
 	old, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(file, append(old, settings+"\n"...), 0o600))
+}
+
+// restart restarts the server, and returns the number of its keys.
+func restart(t *testing.T, server *servers.Server) int64 {
+	t.Helper()
 	server.Restart(t)
 	keys, err := server.Client.DBSize(t.Context()).Result()
 	require.NoError(t, err)
