@@ -4,11 +4,13 @@ package cli_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -69,7 +71,7 @@ func TestDoctor_Faults(t *testing.T) {
 		"reachability failed": 1, "eviction failed": 1, "role failed": 1, "persistence warning": 4, "quorum ok": 1,
 	})
 	b.run("redlock doctor", 1, "fix: set maxmemory-policy noeviction", "failed: 3")
-	b.run("redlock doctor", 1, "fix: first run CONFIG SET appendonly yes and wait", "then set appendonly yes")
+	b.run("redlock doctor", 1, "fix: first run CONFIG SET appendonly yes and wait", "then run CONFIG SET appendfsync")
 }
 
 // Two addresses of one server are not independent.
@@ -182,6 +184,43 @@ func TestDoctor_Sentinel(t *testing.T) {
 	b.run("redlock doctor", 1, "announced master "+loopback.Addr(port), "address that is announced")
 	b.nodes = s.Addrs()[1]
 	b.run("redlock doctor", 1, "is a Sentinel", "?master=")
+}
+
+// Until the first rewrite of the append-only file has succeeded, doctor says to wait for it, whatever else is set.
+func TestDoctor_UnfinishedRewrite(t *testing.T) {
+	slow := []any{"CONFIG", "SET", "rdb-key-save-delay", time.Minute.Microseconds()}
+	for state, prepare := range map[string]func(*testing.T, *redis.Client) error{
+		"aof_rewrite_in_progress:1": func(t *testing.T, c *redis.Client) error { return c.Do(t.Context(), slow...).Err() },
+		"aof_rewrite_scheduled:1": func(t *testing.T, c *redis.Client) error {
+			return errors.Join(c.Do(t.Context(), slow...).Err(), c.BgSave(t.Context()).Err())
+		},
+		"aof_last_bgrewrite_status:err": func(t *testing.T, c *redis.Client) error { // the file cannot replace a directory
+			dir := c.ConfigGet(t.Context(), "dir").Val()["dir"]
+			return os.MkdirAll(filepath.Join(dir, "appendonlydir", "appendonly.aof.1.base.rdb"), 0o700)
+		},
+	} {
+		t.Run(state, func(t *testing.T) {
+			b := newBed(t, 1)
+			ctx, client := t.Context(), b.servers[0].Client
+			require.NoError(t, client.Set(ctx, "data", 1, 0).Err())
+			require.NoError(t, prepare(t, client))
+			defer client.Do(ctx, "SHUTDOWN", "NOSAVE", "FORCE") // which also ends the slow child process
+			require.NoError(t, client.ConfigSet(ctx, "appendonly", "yes").Err())
+			require.Eventually(t, func() error {
+				if info := client.Info(ctx, "persistence").Val(); !strings.Contains(info, state) {
+					return fmt.Errorf("INFO lacks %s:\n%s", state, info)
+				}
+				return nil
+			})
+			const advice = "wait until the rewrite has succeeded"
+			b.run("redlock doctor", 0, advice)
+			require.NoError(t, client.ConfigSet(ctx, "appendfsync", "always").Err())
+			b.run("redlock doctor", 0, advice)
+			b.writeGuarded()
+			b.admit()
+			b.run("redlock doctor --config guard.yaml", 0, advice)
+		})
+	}
 }
 
 // Every master of a cluster is checked, whether the cluster is declared or detected.

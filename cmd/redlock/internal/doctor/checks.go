@@ -128,18 +128,31 @@ func (s server) eviction() verdict {
 	}
 }
 
+// rewriteUnfinished reports whether the append-only file is on, but may not have the data yet. INFO does not tell
+// the first rewrite, before which a restart empties the server, from a later one.
+func (s server) rewriteUnfinished() bool {
+	pending := s.info["aof_rewrite_in_progress"] == "1" || s.info["aof_rewrite_scheduled"] == "1"
+	return s.info["aof_enabled"] == "1" && (pending || s.info["aof_last_bgrewrite_status"] == "err")
+}
+
 func (s server) persistence(cfg redlock.Config) verdict {
-	fix := "set appendonly yes and appendfsync always in the configuration file"
-	if s.info["aof_enabled"] == "0" || s.info["aof_rewrite_in_progress"] == "1" {
-		fix = "first run CONFIG SET appendonly yes and wait until the rewrite has succeeded, or the next step can " +
-			"empty the server (see \"Server settings\" in docs/deployment.md); then " + fix
+	const await = "wait until the rewrite has succeeded, or a restart can empty the server " +
+		`(see "A server that is in use" in docs/deployment.md)`
+	const checkDisk = "check the server's disk and log"
+	fix := "run CONFIG SET appendfsync always, and save the settings with CONFIG REWRITE"
+	if s.info["aof_enabled"] == "0" {
+		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
 	}
 	if !s.clustered() {
 		fix += "; alternatively, set restart_guard in every client"
 	}
 	switch {
+	case s.rewriteUnfinished() && s.info["aof_last_bgrewrite_status"] == "err":
+		return verdict{Warning, "the rewrite of the append-only file has failed", checkDisk + ", and " + await}
+	case s.rewriteUnfinished():
+		return verdict{Warning, "the rewrite of the append-only file has not finished", await}
 	case s.info["aof_last_write_status"] == "err" || s.info["rdb_last_bgsave_status"] == "err":
-		return verdict{Warning, "the last write to disk failed", "check the server's disk and log"}
+		return verdict{Warning, "the last write to disk failed", checkDisk}
 	case cfg.RestartGuard > 0:
 		return ok("the restart guard covers a loss of data")
 	case s.info["aof_enabled"] == "":
