@@ -72,6 +72,10 @@ type Node struct {
 	// extending it and removing its expiry. A lock is certain to survive a failover
 	// only if all replicas acknowledged it. Even then it expires early on a
 	// promoted replica whose clock is ahead. Defaults to none.
+	//
+	// It also keeps a master that is cut off from its replicas from granting locks,
+	// which [Config.RestartGuard] does not. Behind Sentinel, run two replicas, set
+	// Replicas to 1, and use the guard too.
 	Replicas int
 
 	ConnectTimeout time.Duration // limits dialing plus authentication. Defaults to 2s.

@@ -158,7 +158,7 @@ func runShell(t *testing.T, line string) error {
 func TestBlocks_Languages(t *testing.T) {
 	t.Parallel()
 	const diagram = "text"
-	checked := []string{"acl", "conf", "go", "redis", "wire", "yaml", pages.Indented}
+	checked := []string{"acl", "conf", "go", "redis", "sentinel", "wire", "yaml", pages.Indented}
 	checkedOnPage := map[string][]string{ // by TestInstall in test/release, and by TestService_Session
 		"README.md":     {"sh"},
 		"docs/guide.md": {"sh", "console"},

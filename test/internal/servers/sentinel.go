@@ -2,6 +2,7 @@ package servers
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,6 +32,14 @@ type SentinelOptions struct {
 	// Master is how the masters and their replicas are run.
 	Master Options
 
+	// Hosts gives each master a second replica, so that the server and the Sentinel with
+	// the same index form one of three hosts. See [Sentinels.Block]. It needs Users, both
+	// in Master and for Sentinel.
+	Hosts bool
+
+	// Config are further lines of each Sentinel's configuration file.
+	Config []string
+
 	// Password, Users and TLS are Sentinel's own, see [Options].
 	Password string
 	Users    []string
@@ -45,7 +54,7 @@ type Sentinels struct {
 	options SentinelOptions
 }
 
-// Group is a master and its replica; who is which changes with a failover.
+// Group is a master and its replicas; who is which changes with a failover.
 type Group struct {
 	Name    string
 	Servers []*Server
@@ -156,10 +165,11 @@ func (g *Group) await(t testing.TB, old *Server, tell func(context.Context) erro
 				return fmt.Errorf("%s is still the master for Sentinel %s", addr, sentinel.Addr)
 			}
 		}
-		for _, server := range g.Servers {
-			if server != old {
-				return infoHas(ctx, server, "replication", "role:master")
-			}
+		promoted := func(server *Server) bool {
+			return server != old && infoHas(ctx, server, "replication", "role:master") == nil
+		}
+		if !slices.ContainsFunc(g.Servers, promoted) {
+			return errors.New("no replica has become a master")
 		}
 		return nil
 	})
@@ -185,11 +195,14 @@ func (s *Sentinels) start(ctx context.Context, kind Kind) error {
 		ports[i] = loopback.Port()
 	}
 	// Masters first, then replicas: one process starts beside the other.
-	watched, err := startAll(2*len(s.Groups), func(i int) (*Server, error) {
-		group, replica := i%len(ports), i >= len(ports)
+	watched, err := startAll((1+s.replicas())*len(s.Groups), func(i int) (*Server, error) {
+		group, host := i%len(ports), i/len(ports)
 		port := ports[group]
 		options := s.options.Master.replicated()
-		if replica {
+		if s.options.Hosts {
+			options = options.onHost(host, "masteruser")
+		}
+		if host > 0 {
 			options.Config = append(options.Config, fmt.Sprintf("replicaof %s %d", loopback.Host, port))
 			port = loopback.Port()
 		}
@@ -205,8 +218,8 @@ func (s *Sentinels) start(ctx context.Context, kind Kind) error {
 	if err := await(ctx, s.replicasFollow); err != nil {
 		return err
 	}
-	s.Servers, err = startAll(3, func(int) (*Server, error) {
-		return start(ctx, kind, s.sentinelOptions(), loopback.Port())
+	s.Servers, err = startAll(3, func(host int) (*Server, error) {
+		return start(ctx, kind, s.sentinelOptions(host), loopback.Port())
 	})
 	if err != nil {
 		return err
@@ -237,8 +250,11 @@ func (s *Sentinels) tune(ctx context.Context) error {
 
 func (s *Sentinels) replicasFollow(ctx context.Context) error {
 	for _, group := range s.Groups {
-		if err := infoHas(ctx, group.Servers[0], "replication", "state=online"); err != nil {
-			return err
+		for _, replica := range group.Servers[1:] {
+			online := fmt.Sprintf("port=%d,state=online", replica.Port)
+			if err := infoHas(ctx, group.Servers[0], "replication", online); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -247,8 +263,8 @@ func (s *Sentinels) replicasFollow(ctx context.Context) error {
 func (s *Sentinels) everyoneKnown(ctx context.Context) error {
 	for _, sentinel := range s.Servers {
 		for _, group := range s.Groups {
-			err := infoHas(ctx, sentinel, "sentinel",
-				fmt.Sprintf("name=%s,status=ok,address=%s,slaves=1,sentinels=3", group.Name, group.Servers[0].Addr))
+			err := infoHas(ctx, sentinel, "sentinel", fmt.Sprintf(
+				"name=%s,status=ok,address=%s,slaves=%d,sentinels=3", group.Name, group.Servers[0].Addr, s.replicas()))
 			if err != nil {
 				return err
 			}

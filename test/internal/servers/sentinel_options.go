@@ -22,15 +22,23 @@ func (o Options) replicated() Options {
 	return o
 }
 
-// sentinelOptions are those of each Sentinel.
-func (s *Sentinels) sentinelOptions() Options {
+// sentinelOptions are those of the Sentinel with the given index.
+func (s *Sentinels) sentinelOptions(host int) Options {
 	o := Options{Password: s.options.Password, Users: s.options.Users, TLS: s.options.TLS, sentinel: true}
 	o.Config = []string{"sentinel announce-ip " + loopback.Host}
 	for _, group := range s.Groups {
 		o.Config = append(o.Config, s.watch(group)...)
 	}
 	o.Config = append(o.Config, o.credentials("sentinel sentinel-user", "sentinel sentinel-pass")...)
+	o.Config = append(o.Config, s.options.Config...)
 	o.masterTLS = s.options.Master.TLS
+	if s.options.Hosts {
+		logins := []string{"sentinel sentinel-user"}
+		for _, group := range s.Groups {
+			logins = append(logins, "sentinel auth-user "+group.Name)
+		}
+		return o.onHost(host, logins...)
+	}
 	return o
 }
 
