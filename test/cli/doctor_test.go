@@ -172,10 +172,8 @@ func TestDoctor_Sentinel(t *testing.T) {
 	b := newBed(t, 0)
 	s := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Master: servers.Options{Password: password}})
 	b.nodes = "redis://:" + password + "@" + s.Addrs()[0] + "," + s.Addrs()[1] + "?master=leader"
-	b.doctor(0, counts{"reachability ok": 1, "role ok": 1, "permissions ok": 1, "sentinels warning": 0})
-	single := "redis://:" + password + "@" + s.Addrs()[0] + "?master=leader"
-	b.doctor(0, counts{"sentinels warning": 1}, "--nodes '"+single+"'")
-	b.doctor(1, counts{"sentinels warning": 0, "role failed": 1}, "--nodes '"+single+"&replicas=9'")
+	b.doctor(0, counts{"reachability ok": 1, "role ok": 1, "permissions ok": 1})
+	b.doctor(1, counts{"role failed": 1}, "--nodes '"+b.nodes+"&replicas=9'")
 	s.Servers[0].Kill(t)
 	b.doctor(0, counts{"reachability warning": 1, "role ok": 1})
 	port := loopback.Port()
@@ -184,6 +182,29 @@ func TestDoctor_Sentinel(t *testing.T) {
 	b.run("redlock doctor", 1, "announced master "+loopback.Addr(port), "address that is announced")
 	b.nodes = s.Addrs()[1]
 	b.run("redlock doctor", 1, "is a Sentinel", "?master=")
+}
+
+// A node behind Sentinel gets one warning if it lacks replicas, and is the only node or has a single address. The
+// advised set-up gets no warning.
+func TestDoctor_SentinelReplicas(t *testing.T) {
+	b := newBed(t, 2)
+	others := " " + b.nodes
+	s := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{})
+	listed, single := "redis://"+strings.Join(s.Addrs(), ",")+"?master=leader", "redis://"+s.Addrs()[0]+"?master=leader"
+	for nodes, warnings := range map[string]int{
+		listed: 1, single: 1, listed + "&replicas=1": 0, single + "&replicas=1": 0, listed + others: 0, single + others: 1,
+	} {
+		b.nodes = nodes
+		b.doctor(0, counts{"sentinels warning": warnings})
+	}
+
+	b.nodes = listed
+	b.writeGuarded()
+	b.admit()
+	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "set replicas=1 and restart_guard")
+	b.nodes = listed + "&replicas=1"
+	b.writeGuarded()
+	b.doctor(0, counts{"sentinels warning": 0, "persistence ok": 1, "quorum ok": 1}, "--config guard.yaml")
 }
 
 // Until the first rewrite of the append-only file has succeeded, doctor says to wait for it, whatever else is set.

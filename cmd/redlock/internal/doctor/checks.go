@@ -66,10 +66,22 @@ func (s server) reachability() verdict {
 	return ok("version " + cmp.Or(s.info["valkey_version"], s.info["redis_version"], "unknown"))
 }
 
-var singleSentinel = verdict{
-	Warning,
-	"behind one address, the Sentinels cannot be compared, so a stale one can cause two holders",
-	"list the address of each Sentinel, or set replicas",
+// sentinels returns the verdict on a node behind Sentinel whose old master could go on granting locks after a
+// failover, or the zero verdict. alone is whether it is the only node.
+func sentinels(n redlock.Node, alone bool) verdict {
+	fix := `run two replicas, and set replicas=1 and restart_guard (see "Sentinel and failover" in docs/deployment.md)`
+	if len(n.Sentinels) == 1 {
+		fix += "; also list the address of each Sentinel"
+	}
+	switch {
+	case len(n.Sentinels) == 0 || n.Replicas > 0:
+	case alone:
+		return verdict{Warning, "without replicas, a master that is cut off can cause two holders, even with a guard", fix}
+	case len(n.Sentinels) == 1:
+		const detail = "behind one address, the Sentinels cannot be compared, so a stale one can cause two holders"
+		return verdict{Warning, detail, fix}
+	}
+	return verdict{}
 }
 
 func (s server) role(n redlock.Node) verdict {

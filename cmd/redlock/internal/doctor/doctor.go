@@ -40,8 +40,8 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 			all.add(name, s.address, "persistence", s.persistence(cfg))
 			all.add(name, s.address, "round trip", s.latency(cfg))
 		}
-		if len(n.config.Sentinels) == 1 && n.config.Replicas == 0 {
-			all.add(name, "", "sentinels", singleSentinel)
+		if v := sentinels(n.config, len(nodes) == 1); v != (verdict{}) {
+			all.add(name, "", "sentinels", v)
 		}
 		if n.permissions != (verdict{}) {
 			all.add(name, "", "permissions", n.permissions)
