@@ -71,7 +71,7 @@ func TestDoctor_Faults(t *testing.T) {
 		"reachability failed": 1, "eviction failed": 1, "role failed": 1, "persistence warning": 4, "quorum ok": 1,
 	})
 	b.run("redlock doctor", 1, "fix: set maxmemory-policy noeviction", "failed: 3")
-	b.run("redlock doctor", 1, "fix: first run CONFIG SET appendonly yes and wait", "then run CONFIG SET appendfsync")
+	b.run("redlock doctor", 1, "fix: first run CONFIG SET appendonly yes and wait", "then set appendfsync always")
 }
 
 // Two addresses of one server are not independent.

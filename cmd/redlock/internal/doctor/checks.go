@@ -126,8 +126,12 @@ func (s server) independence(nodes []node, own int) verdict {
 	return result
 }
 
+// applySetting follows a server setting in a fix. A failover would undo an edit of the file.
+const applySetting = "with CONFIG SET, here and on any replicas, " +
+	"and save that with CONFIG REWRITE or in the arguments of the next start"
+
 func (s server) eviction() verdict {
-	const fix = "set maxmemory-policy noeviction"
+	const fix = "set maxmemory-policy noeviction " + applySetting
 	switch policy := s.info["maxmemory_policy"]; {
 	case policy == "":
 		return notReported("maxmemory_policy")
@@ -151,7 +155,7 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	const await = "wait until the rewrite has succeeded, or a restart can empty the server " +
 		`(see "A server that is in use" in docs/deployment.md)`
 	const checkDisk = "check the server's disk and log"
-	fix := "run CONFIG SET appendfsync always, and save the settings with CONFIG REWRITE"
+	fix := "set appendfsync always " + applySetting
 	if s.info["aof_enabled"] == "0" {
 		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
 	}
