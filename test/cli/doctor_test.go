@@ -207,7 +207,7 @@ func TestDoctor_SentinelReplicas(t *testing.T) {
 	b.doctor(0, counts{"sentinels warning": 0, "persistence ok": 1, "quorum ok": 1}, "--config guard.yaml")
 }
 
-// Until the first rewrite of the append-only file has succeeded, doctor says to wait for it, whatever else is set.
+// Until the rewrite of the append-only file has succeeded, doctor says to wait for it, whatever else is set.
 func TestDoctor_UnfinishedRewrite(t *testing.T) {
 	slow := []any{"CONFIG", "SET", "rdb-key-save-delay", time.Minute.Microseconds()}
 	for state, prepare := range map[string]func(*testing.T, *redis.Client) error{
@@ -215,9 +215,11 @@ func TestDoctor_UnfinishedRewrite(t *testing.T) {
 		"aof_rewrite_scheduled:1": func(t *testing.T, c *redis.Client) error {
 			return errors.Join(c.Do(t.Context(), slow...).Err(), c.BgSave(t.Context()).Err())
 		},
-		"aof_last_bgrewrite_status:err": func(t *testing.T, c *redis.Client) error { // the file cannot replace a directory
-			dir := c.ConfigGet(t.Context(), "dir").Val()["dir"]
-			return os.MkdirAll(filepath.Join(dir, "appendonlydir", "appendonly.aof.1.base.rdb"), 0o700)
+		"aof_last_bgrewrite_status:err": func(t *testing.T, c *redis.Client) error { return obstructRewrite(t, c, 1) },
+		"aof_rewrite_scheduled:0 aof_last_bgrewrite_status:err": func(t *testing.T, c *redis.Client) error {
+			require.NoError(t, c.ConfigSet(t.Context(), "appendonly", "yes").Err())
+			awaitPersistence(t, c, "aof_rewrite_in_progress:0 aof_rewrite_scheduled:0")
+			return errors.Join(obstructRewrite(t, c, 2), c.BgRewriteAOF(t.Context()).Err())
 		},
 	} {
 		t.Run(state, func(t *testing.T) {
@@ -227,12 +229,7 @@ func TestDoctor_UnfinishedRewrite(t *testing.T) {
 			require.NoError(t, prepare(t, client))
 			defer client.Do(ctx, "SHUTDOWN", "NOSAVE", "FORCE") // which also ends the slow child process
 			require.NoError(t, client.ConfigSet(ctx, "appendonly", "yes").Err())
-			require.Eventually(t, func() error {
-				if info := client.Info(ctx, "persistence").Val(); !strings.Contains(info, state) {
-					return fmt.Errorf("INFO lacks %s:\n%s", state, info)
-				}
-				return nil
-			})
+			awaitPersistence(t, client, state)
 			const advice = "wait until the rewrite has succeeded"
 			b.run("redlock doctor", 0, advice)
 			require.NoError(t, client.ConfigSet(ctx, "appendfsync", "always").Err())
@@ -242,6 +239,26 @@ func TestDoctor_UnfinishedRewrite(t *testing.T) {
 			b.run("redlock doctor --config guard.yaml", 0, advice)
 		})
 	}
+}
+
+// obstructRewrite makes the nth rewrite of the append-only file fail, because a file cannot replace a directory.
+func obstructRewrite(t *testing.T, c *redis.Client, n int) error {
+	dir := c.ConfigGet(t.Context(), "dir").Val()["dir"]
+	return os.MkdirAll(filepath.Join(dir, "appendonlydir", fmt.Sprintf("appendonly.aof.%d.base.rdb", n)), 0o700)
+}
+
+// awaitPersistence waits until INFO persistence has all of the space-separated fields.
+func awaitPersistence(t *testing.T, c *redis.Client, fields string) {
+	t.Helper()
+	require.Eventually(t, func() error {
+		info := c.Info(t.Context(), "persistence").Val()
+		for field := range strings.FieldsSeq(fields) {
+			if !strings.Contains(info, field) {
+				return fmt.Errorf("INFO lacks %s:\n%s", field, info)
+			}
+		}
+		return nil
+	})
 }
 
 // Every master of a cluster is checked, whether the cluster is declared or detected.

@@ -164,7 +164,8 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	}
 	switch {
 	case s.rewriteUnfinished() && s.info["aof_last_bgrewrite_status"] == "err":
-		return verdict{Warning, "the rewrite of the append-only file has failed", checkDisk + ", and " + await}
+		const detail = "the rewrite of the append-only file has failed"
+		return verdict{Warning, detail, checkDisk + ", run BGREWRITEAOF, and " + await}
 	case s.rewriteUnfinished():
 		return verdict{Warning, "the rewrite of the append-only file has not finished", await}
 	case s.info["aof_last_write_status"] == "err" || s.info["rdb_last_bgsave_status"] == "err":
