@@ -201,7 +201,7 @@ func TestDoctor_SentinelReplicas(t *testing.T) {
 	b.nodes = listed
 	b.writeGuarded()
 	b.admit()
-	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "set replicas=1 and restart_guard")
+	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "add replicas=1", "set restart_guard")
 	b.nodes = listed + "&replicas=1"
 	b.writeGuarded()
 	b.doctor(0, counts{"sentinels warning": 0, "persistence ok": 1, "quorum ok": 1}, "--config guard.yaml")

@@ -69,7 +69,8 @@ func (s server) reachability() verdict {
 // sentinels returns the verdict on a node behind Sentinel whose old master could go on granting locks after a
 // failover, or the zero verdict. alone is whether it is the only node.
 func sentinels(n redlock.Node, alone bool) verdict {
-	fix := `run two replicas, and set replicas=1 and restart_guard (see "Sentinel and failover" in docs/deployment.md)`
+	fix := "run two replicas, add replicas=1 to the node, and set restart_guard in the configuration " +
+		`(see "Sentinel and failover" in docs/deployment.md)`
 	if len(n.Sentinels) == 1 {
 		fix += "; also list the address of each Sentinel"
 	}
