@@ -22,7 +22,7 @@ func TestRollout_Fence(t *testing.T) {
 		three, nodes := startNodes(t)
 		args := []string{"-fenced", "-guard=2h", "job", nodes}
 		a, b := start(t, first, args...), start(t, second, args...)
-		a.expect("admit", "ok")
+		a.admit(three)
 		// Counters ahead of the clock make the order depend on the shared counters alone.
 		last := time.Now().Add(time.Hour).UnixMicro()
 		counters := map[string]any{}
@@ -63,7 +63,7 @@ func TestRollout_GuardAdmit(t *testing.T) {
 				start(t, path, args...).requireQuarantine()
 			}
 			admitter := start(t, first, args...)
-			admitter.expect("admit", "ok")
+			admitter.admit(three)
 			share(t, start(t, second, args...), admitter)
 			for _, s := range three {
 				s.Restart(t)
@@ -93,14 +93,34 @@ func TestRollout_GuardElapsed(t *testing.T) {
 func TestRollout_GuardLimitsTTL(t *testing.T) {
 	t.Parallel()
 	bothWays(t, guardVersions, func(t *testing.T, first, second string) {
-		_, nodes := startNodes(t)
-		start(t, first, "-guard=1m", "job", nodes).expect("admit", "ok")
+		three, nodes := startNodes(t)
+		start(t, first, "-guard=1m", "job", nodes).admit(three)
 		start(t, second, "-guard=1m", "within the limit", nodes).acquire()
 		got := start(t, second, "-guard=2h", "job", nodes).call("try")
 		if !strings.HasPrefix(got, "no quorum") {
 			t.Errorf("try = %q, want no quorum", got)
 		}
 	})
+}
+
+// admit repeats Admit until every server grants "job", the resource of p. Admit passes over a new server that is
+// slow to reply, as it may have restarted, and still succeeds if the others are a majority.
+func (p *process) admit(all []*servers.Server) {
+	p.t.Helper()
+	require.Eventually(p.t, func() error {
+		if reply := p.call("admit"); reply != "ok" && !isToken(reply) { // a token is that of the last round
+			return fmt.Errorf("admit = %q", reply)
+		}
+		token := p.acquire()
+		defer p.expect("unlock", token)
+		for _, s := range all {
+			if s.Client.Exists(p.t.Context(), "job").Val() == 0 {
+				return fmt.Errorf("%s has not granted the lock", s.Addr)
+			}
+		}
+		return nil
+	})
+	awaitKey(p.t, all, "job", 0)
 }
 
 func (p *process) requireQuarantine() {
