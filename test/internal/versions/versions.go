@@ -26,12 +26,13 @@ const (
 	WithSafeRepair   = "47c67c206d9b0466faf7b0908ed512e3ecadf7ff" // no repair after a known loss
 	WithMinorityRule = "2398113e81c5b778576386a8796c33092f4712fd" // a misconfigured minority does not end Observe
 	WithEndedLocks   = "88291e08f0d31acfd477769baf85db3d4387cddd" // nothing starts under a lock that has ended
+	WithOwnCopies    = "ee19497b8341912e609384ac3e3a512a9e21af99" // a caller may reuse its strings and its context
 )
 
 // released lists them in order.
 var released = []string{
 	BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile, WithObserve, WithSafeRepair,
-	WithMinorityRule, WithEndedLocks,
+	WithMinorityRule, WithEndedLocks, WithOwnCopies,
 }
 
 // Current is the version of the working tree.
