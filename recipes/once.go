@@ -41,10 +41,10 @@ type Once struct {
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
 //
-// The TTL defaults to a quarter of the period, between 250ms and 10s. It is [redlock.Config.TTL] instead if
-// the manager's RestartGuard or RenewInterval rules that out, or if its Margin takes more than half of
-// it and Config.TTL is longer. A crash does not block the next period as long as the TTL is less than
-// half the period.
+// The TTL defaults to a quarter of the period, from 250ms up to 10s or a longer [redlock.Config.TTL]. It is
+// Config.TTL instead if the manager's RestartGuard or RenewInterval rules that out, or if its Margin takes
+// more than half of it and Config.TTL is longer. A crash does not block the next period as long as the TTL is
+// less than half the period.
 func (o Once) Do(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

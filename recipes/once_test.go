@@ -141,11 +141,15 @@ func TestOnce_TTL(t *testing.T) {
 	simulateEach(t, map[string]scenario{
 		"shortest":          {s / 2, s / 4, redlock.Config{}},
 		"quarter":           {8 * s, 2 * s, redlock.Config{}},
-		"longest":           {time.Hour, 10 * s, redlock.Config{TTL: 30 * s}},
+		"longest":           {time.Hour, 10 * s, redlock.Config{}},
+		"lowered":           {time.Hour, 10 * s, redlock.Config{TTL: 2 * s}},
+		"raised, day":       {day, 60 * s, redlock.Config{TTL: 60 * s}},
+		"raised, minute":    {time.Minute, 15 * s, redlock.Config{TTL: 60 * s}},
+		"raised, seconds":   {8 * s, 2 * s, redlock.Config{TTL: 60 * s}},
 		"short guard":       {time.Hour, 3 * s, redlock.Config{TTL: 3 * s, RestartGuard: 5 * s}},
-		"Margin":            {time.Hour, 60 * s, redlock.Config{TTL: 60 * s, Margin: 15 * s}},
-		"Margin of half":    {time.Hour, 10 * s, redlock.Config{TTL: 60 * s, Margin: 5 * s}},
-		"Margin over half":  {time.Hour, 60 * s, redlock.Config{TTL: 60 * s, Margin: 5*s + time.Millisecond}},
+		"Margin":            {40 * s, 60 * s, redlock.Config{TTL: 60 * s, Margin: 15 * s}},
+		"Margin of half":    {40 * s, 10 * s, redlock.Config{TTL: 60 * s, Margin: 5 * s}},
+		"Margin over half":  {40 * s, 60 * s, redlock.Config{TTL: 60 * s, Margin: 5*s + time.Millisecond}},
 		"Margin, short TTL": {time.Hour, 10 * s, redlock.Config{TTL: 7 * s, Margin: 6 * s}},
 		"RenewInterval":     {8 * s, 10 * s, redlock.Config{RenewInterval: 3 * s}},
 	}, func(t *testing.T, n *network, c scenario) {
@@ -311,7 +315,7 @@ func TestOnce_FallbackWaits(t *testing.T) {
 	simulateEach(t, fallbacks, func(t *testing.T, n *network, cfg redlock.Config) {
 		previous, err := n.manager().Lock(t.Context(), "job", redlock.WithTTL(time.Second), redlock.WithAutoRenew())
 		require.NoError(t, err)
-		time.AfterFunc(14*time.Second, func() { _ = previous.Unlock(t.Context()) })
-		wantStart(t, true)(every(time.Hour, n.start(cfg).m).Run(t.Context(), work(0)))
+		time.AfterFunc(22*time.Second, func() { _ = previous.Unlock(t.Context()) })
+		wantStart(t, true)(every(time.Minute, n.start(cfg).m).Run(t.Context(), work(0)))
 	})
 }

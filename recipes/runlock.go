@@ -15,14 +15,21 @@ var ErrBlocked = errors.New("recipes: blocked by an earlier run")
 
 func blocked(name string) error { return fmt.Errorf("%w of %q", ErrBlocked, name) }
 
-// The run lock's TTL is a quarter of the period, within these bounds, so that the lock of a crashed
-// run expires early in the next period.
 const (
 	minRunTTL = 250 * time.Millisecond
-	maxRunTTL = 10 * time.Second
+	maxRunTTL = 10 * time.Second // unless the manager's TTL is longer
 )
 
-func periodTTL(period time.Duration) time.Duration { return min(max(period/4, minRunTTL), maxRunTTL) }
+// periodTTL returns a quarter of the period, within the bounds, so that the lock of a crashed run expires early
+// in the next period. Without a period, it returns the upper bound.
+func periodTTL(m *redlock.Manager, period time.Duration) time.Duration {
+	ttl, _ := m.Timing()
+	limit := max(maxRunTTL, ttl)
+	if period == 0 {
+		return limit
+	}
+	return min(max(period/4, minRunTTL), limit)
+}
 
 // A runLock keeps the runs of a job from overlapping.
 type runLock struct {
@@ -41,7 +48,7 @@ func newRunLock(m *redlock.Manager, name string, period time.Duration, opts []re
 	l := &runLock{m: m, name: name, period: period}
 	l.opts = withOptions(opts, redlock.WithAutoRenew(), unlimitedAttempts) // rejects WithNoExpiry
 	if period > 0 {
-		l.ttl = periodTTL(period)
+		l.ttl = periodTTL(m, period)
 	}
 	if ttl, margin := m.Timing(); margin > l.ttl/2 && ttl > l.ttl { // too little validity would remain
 		l.ttl = 0
@@ -78,14 +85,15 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 // counts even if the lock does not use it, because in an outage the nodes report none.
 func (l *runLock) crashWait(ctx context.Context) time.Duration {
 	state, _ := l.m.Inspect(ctx, l.name) // a partial state is enough
-	var longest time.Duration
+	longest := periodTTL(l.m, l.period)
 	for _, node := range state.Nodes {
 		longest = max(longest, node.Remaining)
 	}
+	wait := longest + longest/2
 	if l.period == 0 {
-		return max(longest, maxRunTTL) * 3 / 2
+		return wait
 	}
-	return min(max(longest, periodTTL(l.period))*3/2, l.period/2)
+	return min(wait, l.period/2)
 }
 
 const (
