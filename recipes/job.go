@@ -70,7 +70,7 @@ type Job struct {
 	// each remembered run, Name+":run:"+identity.
 	Retention time.Duration
 
-	// MarkManager, if set, stores those keys instead of Manager; see [Once.MarkManager].
+	// MarkManager, if set, stores those keys instead of Manager. It is rarely needed.
 	MarkManager *redlock.Manager
 }
 
@@ -273,8 +273,7 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock) error {
 	}
 	mark, err := t.marker.acquire(ctx, ttl)
 	if bad, rejected := ttlError(err); rejected {
-		return invalid("Retention", "%v is not a usable TTL (%s: %s); "+
-			"set MarkManager to a manager without restart_guard", ttl.Round(time.Second), bad.Field, bad.Msg)
+		return invalid("Retention", "%v is not a usable TTL (%s: %s)", ttl.Round(time.Second), bad.Field, bad.Msg)
 	}
 	switch {
 	case errors.Is(err, redlock.ErrTaken):

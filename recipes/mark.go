@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/failure"
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,6 +19,12 @@ var ErrNotStarted = errors.New("recipes: the run has not started")
 // MarkNote is for packages built on this one, such as the redlock command, which hides marks in its listing.
 // It is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
 const MarkNote = "mark"
+
+// asMark is the option with which a mark is acquired.
+var asMark = struct {
+	redlock.LockOption
+	jobmark.Tag
+}{LockOption: redlock.WithOwnerNote(MarkNote)}
 
 // unmarkTimeout limits how long a failed call looks for its mark in an outage.
 const unmarkTimeout = time.Second
@@ -37,8 +44,7 @@ func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock,
 	if k.inDoubt {
 		wait = min(cleanupWait, ttl/4)
 	}
-	mark, err := k.m.Lock(ctx, k.resource, redlock.WithTTL(ttl), redlock.WithWait(wait), unlimitedAttempts,
-		redlock.WithOwnerNote(MarkNote))
+	mark, err := k.m.Lock(ctx, k.resource, redlock.WithTTL(ttl), redlock.WithWait(wait), unlimitedAttempts, asMark)
 	if err != nil && failure.Classify(err) != failure.Permanent && !errors.Is(err, redlock.ErrTaken) {
 		votes, voted := errors.AsType[*redlock.QuorumError](err)
 		k.foreign = k.foreign || !k.inDoubt && voted && votes.No > 0

@@ -22,9 +22,7 @@ type Once struct {
 	Name    string // the resource that is locked while the job runs
 	Period  time.Duration
 
-	// MarkManager, if set, stores the marks instead of Manager. A mark cannot outlast
-	// [redlock.Config.RestartGuard], so a longer period needs a manager on the same nodes without a
-	// guard. Data loss can then repeat a period, but Manager's guard still prevents an overlap.
+	// MarkManager, if set, stores the marks instead of Manager. It is rarely needed.
 	MarkManager *redlock.Manager
 }
 
@@ -39,7 +37,8 @@ type Once struct {
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
 //
-// A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
+// A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced. A mark may
+// outlast [redlock.Config.RestartGuard]. Data loss can then repeat a period, but runs never overlap.
 //
 // The TTL defaults to a quarter of the period, from 250ms up to 10s or a longer [redlock.Config.TTL]. It is
 // Config.TTL instead if the manager's RestartGuard or RenewInterval rules that out, or if its Margin takes
@@ -103,7 +102,7 @@ func (o Once) mark(ctx context.Context, deadline time.Time) (*redlock.Lock, erro
 	}
 	if bad, rejected := ttlError(err); rejected {
 		return nil, invalid("Period", "two thirds of it are not a usable TTL (%s: %s); "+
-			"set MarkManager to a manager without restart_guard, margin and renew_interval", bad.Field, bad.Msg)
+			"set MarkManager to a manager without margin and renew_interval", bad.Field, bad.Msg)
 	}
 	return mark, err
 }

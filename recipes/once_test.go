@@ -154,7 +154,6 @@ func TestOnce_TTL(t *testing.T) {
 		"RenewInterval":     {8 * s, 10 * s, redlock.Config{RenewInterval: 3 * s}},
 	}, func(t *testing.T, n *network, c scenario) {
 		once := every(c.period, n.admitted(c.cfg))
-		once.MarkManager = n.manager()
 		var ttl time.Duration
 		require.NoError(t, errOf(once.Do(t.Context(), func(ctx context.Context, _ *redlock.Lock) error {
 			state, err := once.Manager.Inspect(ctx, "job")
@@ -165,13 +164,11 @@ func TestOnce_TTL(t *testing.T) {
 	})
 }
 
-// A period beyond the guard needs MarkManager. Data loss then repeats it, but without an overlap.
+// A period can be longer than the guard. Data loss then repeats it, but without an overlap.
 func TestOnce_RestartGuard(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		cfg := redlock.Config{RestartGuard: 10 * time.Second}
 		first := every(time.Hour, n.admitted(cfg))
-		requirelock.ConfigError(t, errOf(first.Do(t.Context(), fail)), "Period")
-		first.MarkManager = n.manager()
 		second := first
 		second.Manager = n.start(cfg).m
 		done := background(func() error { return errOf(first.Do(t.Context(), work(time.Hour))) })

@@ -7,6 +7,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/settings"
 )
@@ -152,6 +153,7 @@ type lockOptions struct {
 	fence              bool
 	callerChosen       bool // another process may acquire with the same token next
 	ignoreReleaseError bool
+	unguarded          bool // it is a mark that outlasts the restart guard
 
 	check validator
 }
@@ -184,10 +186,20 @@ func (o *lockOptions) parse(cfg *Config, resource string, opts []LockOption) (er
 	}
 	o.attempts = cmp.Or(o.attempts, cfg.Attempts)
 	o.autoRenew = o.autoRenew || cfg.AutoRenew
-	o.ttl, err = cfg.usableTTL(cmp.Or(o.ttl, cfg.TTL))
+	o.unguarded = cfg.outlastsGuard(o.ttl) && slices.ContainsFunc(opts, isMark)
+	if o.unguarded {
+		o.ttl, err = cfg.usableUnguardedTTL(o.ttl)
+	} else {
+		o.ttl, err = cfg.usableTTL(cmp.Or(o.ttl, cfg.TTL))
+	}
 	o.check.add(err)
 	if o.autoRenew && !o.noExpiry {
 		o.check.add(cfg.checkInterval(o.ttl))
 	}
 	return o.check.err
+}
+
+func isMark(opt LockOption) bool {
+	_, tagged := opt.(jobmark.Option)
+	return tagged
 }

@@ -81,6 +81,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 		},
 	}
 	l.record.Shared = o.shared
+	l.record.Unguarded = o.unguarded
 	if o.callerChosen {
 		l.chosen = &chosenToken{m: m, lock: l}
 	}

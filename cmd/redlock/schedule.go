@@ -86,17 +86,8 @@ func (*instant) String() string { return "" }
 func (*instant) Type() string { return "time" }
 
 // scheduled runs the command unless its run has started elsewhere, in which case it returns nil.
-func (r *runner) scheduled(ctx context.Context, m *redlock.Manager) (err error) {
+func (r *runner) scheduled(ctx context.Context, m *redlock.Manager) error {
 	f := &r.flags.schedule
-	var marks *redlock.Manager
-	if outlastsGuard := f.identifies() || f.once.value-f.once.value/3 > r.cfg.RestartGuard; outlastsGuard {
-		if marks, err = r.unguardedManager(); err != nil {
-			return err
-		}
-	}
-	if marks != nil {
-		defer func() { _ = marks.Close(context.WithoutCancel(ctx)) }()
-	}
 	opts := r.flags.lockOptions()
 	if r.cfg.TTL > 0 {
 		opts = append(opts, redlock.WithTTL(r.cfg.TTL))
@@ -108,10 +99,11 @@ func (r *runner) scheduled(ctx context.Context, m *redlock.Manager) (err error) 
 		opts = append(opts, redlock.WithWait(r.flags.wait.value))
 	}
 
-	job := recipes.Job{Manager: m, MarkManager: marks, Name: r.name, Period: f.every.value, Retention: f.retention.value}
+	job := recipes.Job{Manager: m, Name: r.name, Period: f.every.value, Retention: f.retention.value}
+	var err error
 	switch {
 	case f.once.set:
-		_, err = recipes.Once{Manager: m, MarkManager: marks, Name: r.name, Period: f.once.value}.Run(ctx, r.execute, opts...)
+		_, err = recipes.Once{Manager: m, Name: r.name, Period: f.once.value}.Run(ctx, r.execute, opts...)
 	case f.id.set:
 		_, err = job.RunKey(ctx, f.id.text, r.execute, opts...)
 	case f.at.set:
@@ -120,16 +112,6 @@ func (r *runner) scheduled(ctx context.Context, m *redlock.Manager) (err error) 
 		_, err = job.Run(ctx, r.execute, opts...)
 	}
 	return f.explain(err)
-}
-
-// unguardedManager returns a manager for marks that outlast the restart guard, or nil if there is no guard.
-func (r *runner) unguardedManager() (m *redlock.Manager, err error) {
-	if r.cfg.RestartGuard > 0 {
-		cfg := r.cfg
-		cfg.RestartGuard = 0
-		m, err = redlock.New(cfg)
-	}
-	return m, err
 }
 
 // explain names the flag behind a field of package recipes. TestInput_Rewritten in test/cli provokes each case.

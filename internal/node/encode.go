@@ -134,7 +134,7 @@ func (n *Node) variant(kind opKind) opKind {
 // guardedArgs returns the arguments of a script that creates or prolongs a key: the keys, the
 // token and TTL, the script's own arguments, and the restart guard.
 func (n *Node) guardedArgs(buf []string, op *Op, hash string, own ...string) []string {
-	guarded := n.cfg.RestartGuard > 0
+	guarded := n.cfg.RestartGuard > 0 && !op.unguarded
 	if guarded || op.fence != 0 {
 		buf = append(buf, "2", op.key, hash)
 	} else {

@@ -32,8 +32,9 @@ type Op struct {
 	value  string // to store (opRepair, opRelease) or to replace (opSetFence)
 	fence  uint64 // to propose (opAcquire) or to store (opSetFence)
 
-	shared   bool // it concerns a reader
-	arriving bool // see Arrive
+	shared    bool // it concerns a reader
+	arriving  bool // see Arrive
+	unguarded bool // see Record
 
 	args *advisoryArgs // the arguments of an advisory operation
 }
@@ -92,6 +93,7 @@ func recordOp(kind opKind, rec *Record, ttl string) Op {
 	op := keyOp(kind, rec.Key, rec.Token.Text())
 	op.record = rec
 	op.shared = rec.Shared
+	op.unguarded = rec.Unguarded
 	op.ttl = ttl
 	return op
 }

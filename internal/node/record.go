@@ -8,11 +8,12 @@ import (
 // A Record is what one lock, or one attempt to acquire it, stores on the nodes. Its exported
 // fields must not change once the lock is held.
 type Record struct {
-	Key      string
-	Token    Token
-	Fence    uint64 // the fencing token, or 0
-	NoExpiry bool
-	Shared   bool // it is a reader
+	Key       string
+	Token     Token
+	Fence     uint64 // the fencing token, or 0
+	NoExpiry  bool
+	Shared    bool // it is a reader
+	Unguarded bool // its writes do not check the restart guard; see package jobmark
 
 	lostAfter   atomic.Uint32             // 1 plus the latest round whose confirmation a node has gone back on
 	reservation atomic.Pointer[time.Time] // see Reserve
