@@ -97,25 +97,21 @@ func (ls *lease) lastWonRound() uint32 {
 	return ls.lastWon
 }
 
-// end ends the lease, and reports whether it had not ended before. If so, its contexts no longer use their parents.
-func (ls *lease) end(cause error) bool {
+// end ends the lease, and reports whether it had not ended before. It returns the contexts that it has canceled,
+// which still use their parents.
+func (ls *lease) end(cause error) (canceled map[*lockContext]struct{}, ended bool) {
 	ls.mu.Lock()
+	defer ls.mu.Unlock()
 	if ls.cause != nil {
-		ls.mu.Unlock()
-		return false
+		return nil, false
 	}
 	ls.cause = cause
-	var canceled map[*lockContext]struct{}
 	if ls.listeners != nil {
 		ls.listeners.notify(cause)
 		canceled = ls.listeners.contexts
 		ls.listeners.contexts = nil
 	}
-	ls.mu.Unlock() // a parent may use the lock
-	for c := range canceled {
-		c.leaveParent()
-	}
-	return true
+	return canceled, true
 }
 
 func (ls *lease) listenersLocked() *listeners {

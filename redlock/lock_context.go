@@ -24,9 +24,9 @@ func (l *Lock) Done() <-chan struct{} {
 // ended does not match [context.Canceled]. A loss therefore does not look like a shutdown.
 //
 // The context uses parent until the lock ends, as any derived context does until it is canceled. When Unlock
-// has ended the lock, that use is over. A lock that expires or is lost can use parent a moment longer, on a
-// goroutine of the manager, which the methods of parent must not block. If a web framework reuses parent, as gin
-// does, wrap it with [context.WithCancel] and defer the cancel. [Manager.Do] needs no such care.
+// has ended the lock, that use is over. A lock that expires or is lost can use parent a moment longer, on
+// another goroutine. If a web framework reuses parent, as gin does, wrap it with [context.WithCancel] and defer
+// the cancel. [Manager.Do] needs no such care.
 //
 // Each call keeps memory until the lock ends or parent is done, so call it once, outside any loop.
 func (l *Lock) Context(parent context.Context) context.Context {

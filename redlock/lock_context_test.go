@@ -10,8 +10,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -119,4 +121,54 @@ func TestContext_ParentUsesLock(t *testing.T) {
 		r.mustUnlock(lock)
 		require.ErrorIs(t, context.Cause(ctx), redlock.ErrReleased)
 	})
+}
+
+// A blockingContext blocks in Value once it is armed, until unblock is closed.
+type blockingContext struct {
+	context.Context
+	armed, blocked atomic.Bool
+	unblock        chan struct{}
+}
+
+func (c *blockingContext) Value(key any) any {
+	if c.armed.Load() {
+		c.blocked.Store(true)
+		<-c.unblock
+	}
+	return c.Context.Value(key)
+}
+
+// A parent that blocks when its lock expires or is lost affects no other lock, and does not delay the lock's cleanup.
+func TestContext_ParentBlocks(t *testing.T) {
+	t.Parallel()
+	type row struct {
+		opts  []redlock.LockOption
+		fault func(*fakeredis.Node)
+		cause error
+	}
+	renewed, capped := redlock.WithAutoRenew(), redlock.WithMaxHold(time.Second)
+	for name, row := range map[string]row{
+		"expiry":      {nil, func(*fakeredis.Node) {}, redlock.ErrExpired},
+		"WithMaxHold": {[]redlock.LockOption{renewed, capped}, func(*fakeredis.Node) {}, redlock.ErrExpired},
+		"loss":        {[]redlock.LockOption{renewed}, func(n *fakeredis.Node) { n.Do("DEL", "a") }, redlock.ErrLost},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+				parent := &blockingContext{Context: t.Context(), unblock: make(chan struct{})}
+				defer close(parent.unblock)
+				ctx := r.mustLock(r.Manager, "a", row.opts...).Context(parent)
+				parent.armed.Store(true)
+				row.fault(r.nodes[0])
+				expiring := r.mustLock(r.Manager, "b", redlock.WithTTL(20*time.Second)).Context(t.Context())
+				working := r.mustLock(r.Manager, "c", renewed)
+
+				faketime.Advance(30 * time.Second)
+				require.Equal(t, "the parent has blocked", parent.blocked.Load(), true)
+				require.ErrorIs(t, context.Cause(ctx), row.cause)
+				require.ErrorIs(t, context.Cause(expiring), redlock.ErrExpired)
+				requirelock.Held(t, working)
+				require.NoError(t, r.Do(withTimeout(t, time.Second), "a", noWork))
+			})
+		})
+	}
 }
