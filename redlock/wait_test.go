@@ -815,6 +815,50 @@ func TestWait_DeadMinority(t *testing.T) {
 	})
 }
 
+// A slowContext takes a round trip to report its end, as if its goroutine had been preempted.
+type slowContext struct{ context.Context }
+
+func (c slowContext) Err() error {
+	if c.Context.Err() != nil {
+		faketime.Sleep(rtt)
+	}
+	return c.Context.Err()
+}
+
+// A deadline that interrupts an attempt on a healthy majority is no outage, for the caller or for one behind it.
+func TestWait_DeadlineInAttempt(t *testing.T) {
+	t.Parallel()
+	type row struct {
+		opts     []redlock.LockOption
+		deadline time.Duration
+		down     int
+	}
+	forEachCase(t, 3, redlock.Config{}, map[string]row{
+		"healthy":       {nil, rtt / 2, 0},
+		"dead minority": {nil, rtt / 2, 1},
+		"reader":        {[]redlock.LockOption{redlock.WithShared()}, rtt / 2, 0},
+		"second round":  {[]redlock.LockOption{redlock.WithNoExpiry()}, rtt * 3 / 2, 0},
+	}, func(t *testing.T, r *rig, row row) {
+		each(r.nodes[:row.down], (*fakeredis.Node).Kill)
+		r.mustUnlock(r.mustLock(r.Manager, "b", row.opts...)) // connects, and loads the scripts
+		r.setRoundTrip(rtt)
+		errs := make(chan error, 2)
+		for range cap(errs) {
+			ctx := slowContext{withTimeout(t, row.deadline)}
+			go func() {
+				_, err := r.Lock(ctx, "a", row.opts...)
+				errs <- err
+			}()
+		}
+		for range cap(errs) {
+			err := require.Receive(t, "the error of Lock", errs)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.NotErrorIs(t, err, redlock.ErrNoQuorum)
+		}
+		r.requireExecuted("a", 2)
+	})
+}
+
 // A canceled attempt announces the release of its keys, because they may have made a waiter's attempt fail.
 func TestWait_CanceledRival(t *testing.T) {
 	t.Parallel()
