@@ -54,8 +54,8 @@ const (
 // The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says.
 // By default they wait until the lock of a crashed run would have expired: one and a half TTLs, and half
 // the period at most. They always wait for at least a second. The TTL defaults as for [Once.Do], or
-// to [redlock.Config.TTL] without a period. For the wait, the period's default TTL counts, or what remains
-// of the earlier run's if that is longer.
+// to [redlock.Config.TTL] without a period. The wait ignores a fallback and [redlock.WithTTL], unless
+// the earlier run's lock lasts longer.
 type Job struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
@@ -70,7 +70,7 @@ type Job struct {
 	// each remembered run, Name+":run:"+identity.
 	Retention time.Duration
 
-	// MarkManager, if set, stores those keys instead of Manager. It is rarely needed.
+	// MarkManager, if set, stores those keys instead of Manager; see [Once.MarkManager].
 	MarkManager *redlock.Manager
 }
 

@@ -16,7 +16,7 @@ import (
 
 var guarded = redlock.Config{RestartGuard: 10 * time.Second}
 
-// A trigger calls for the same run whenever it is used within a day. marks is the MarkManager, and may be nil.
+// A trigger names the same run all day. marks is the MarkManager, and may be nil.
 type trigger func(ctx context.Context, m, marks *redlock.Manager, fn job) (ran bool, err error)
 
 var triggers = map[string]trigger{

@@ -16,13 +16,13 @@ import (
 // The first caller marks the period, with a lock on Name+":period" that is left to expire after two
 // thirds of it. No clocks are compared. Every period runs exactly once as long as its triggers are
 // less than a third of the period apart. More frequent triggers run the job at most once in two
-// thirds of the period.
+// thirds of the period. With [redlock.Config.RestartGuard], data loss can repeat a period, but runs do not overlap.
 type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
 	Period  time.Duration
 
-	// MarkManager, if set, stores the marks instead of Manager. It is rarely needed.
+	// MarkManager, if set, stores the marks instead of Manager, whose Margin may rule out a short mark.
 	MarkManager *redlock.Manager
 }
 
@@ -37,13 +37,12 @@ type Once struct {
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
 //
-// A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced. A mark may
-// outlast [redlock.Config.RestartGuard]. Data loss can then repeat a period, but runs never overlap.
+// A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
 //
-// The TTL defaults to a quarter of the period, from 250ms up to 10s or a longer [redlock.Config.TTL]. It is
-// Config.TTL instead if the manager's RestartGuard or RenewInterval rules that out, or if its Margin takes
-// more than half of it and Config.TTL is longer. A crash does not block the next period as long as the TTL is
-// less than half the period.
+// The TTL defaults to a quarter of the period. That is raised to 250ms, and limited to the longer of 10s and
+// [redlock.Config.TTL]. It is Config.TTL instead if the manager's RestartGuard or RenewInterval rules that out,
+// or if its Margin takes more than half of it and Config.TTL is longer. A crash does not block the next period
+// as long as the TTL is less than half the period.
 func (o Once) Do(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

@@ -15,12 +15,13 @@ var ErrBlocked = errors.New("recipes: blocked by an earlier run")
 
 func blocked(name string) error { return fmt.Errorf("%w of %q", ErrBlocked, name) }
 
+// These bound the default TTL of a run. A longer TTL of the manager replaces the upper bound.
 const (
 	minRunTTL = 250 * time.Millisecond
-	maxRunTTL = 10 * time.Second // unless the manager's TTL is longer
+	maxRunTTL = 10 * time.Second
 )
 
-// periodTTL returns a quarter of the period, within the bounds, so that the lock of a crashed run expires early
+// periodTTL returns a quarter of the period, within those bounds, so that the lock of a crashed run expires early
 // in the next period. Without a period, it returns the upper bound.
 func periodTTL(m *redlock.Manager, period time.Duration) time.Duration {
 	ttl, _ := m.Timing()
