@@ -91,7 +91,7 @@ func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
 	defer func() { releasePermanent(ctx, permanent) }()
 	sent := 0
 	for _, l := range locks {
-		if !l.Valid() || !m.end(l, ErrReleased) {
+		if !l.Valid() || !m.end(l, ErrReleased, m.tasks.Go) {
 			continue
 		}
 		m.queueHook(m.hooks.Released, l, nil)

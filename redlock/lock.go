@@ -159,7 +159,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 // leaves the keys to expire.
 func (l *Lock) Detach() error {
 	start := time.Now()
-	if !l.Valid() || !l.m.end(l, errDetached) {
+	if !l.Valid() || !l.m.end(l, errDetached, inline) {
 		if !l.isZero() && l.m.marginLeft(l) > 0 {
 			l.m.forget(l) // another process may resume it now, and must not meet the release that is due
 		}

@@ -172,3 +172,23 @@ func TestContext_ParentBlocks(t *testing.T) {
 		})
 	}
 }
+
+// Close releases all locks in time although a parent blocks, and reports that.
+func TestContext_ParentBlocksClose(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		parent := &blockingContext{Context: t.Context(), unblock: make(chan struct{})}
+		defer close(parent.unblock)
+		r.mustLock(r.Manager, "a").Context(parent)
+		r.mustLock(r.Manager, "b")
+		parent.armed.Store(true)
+
+		start := time.Now()
+		closed := make(chan error, 1)
+		go func() { closed <- r.Close(t.Context()) }()
+		require.ErrorContains(t, require.Receive(t, "the result of Close", closed), "has not returned")
+		require.Between(t, "duration of Close", time.Since(start), 0, 2*time.Second)
+		r.requireKeys("a", 0)
+		r.requireKeys("b", 0)
+	})
+}

@@ -114,7 +114,7 @@ func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 	}
 	start := time.Now()
 	doneBefore := ctx.Err() != nil
-	endedHere := lock.Valid() && m.end(lock, ErrReleased)
+	endedHere := lock.Valid() && m.end(lock, ErrReleased, inline)
 	defer func() {
 		m.calls.Leave() // before the hook, which may close the manager
 		if endedHere {
