@@ -86,7 +86,9 @@ func (k *marker) run(ctx context.Context, mark *redlock.Lock, fn func() error) e
 // names the mark if that may remain.
 func (k *marker) withdraw(ctx context.Context, mark *redlock.Lock, cause error) error {
 	if k.detached != mark {
-		_ = mark.Unlock(ctx) // on failure, the manager retries
+		if errors.Is(mark.Unlock(ctx), redlock.ErrNoQuorum) { // the manager retries, but only until it is closed
+			return k.nameIn(cause)
+		}
 		return cause
 	}
 	if err := k.remove(ctx, mark); err != nil && !errors.Is(err, redlock.ErrNotHeld) {

@@ -136,3 +136,17 @@ func TestMark_Quarantine(t *testing.T) {
 		}
 	})
 }
+
+// Nodes that have lost their data grant a long mark before the run's lock starts their quarantine. The error then
+// names the mark, and the manager removes it after the quarantine.
+func TestMark_BeforeQuarantine(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		once := every(day, n.admitted(guarded))
+		n.each((*fakeredis.Node).FlushAll)
+		err := errOf(once.Do(t.Context(), fail))
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.ErrorContains(t, err, `release "job:period"`)
+		faketime.Sleep(guarded.RestartGuard + 3*time.Second)
+		wantStart(t, true)(once.Do(t.Context(), work(0)))
+	})
+}
