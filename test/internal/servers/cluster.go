@@ -28,13 +28,16 @@ type ClusterOptions struct {
 
 	// NoReplicas starts the masters only.
 	NoReplicas bool
+
+	// TwoReplicas gives each master a second replica.
+	TwoReplicas bool
 }
 
 // Cluster is a Redis Cluster that starts with three shards.
 type Cluster struct {
 	Servers []*Server // all members
 
-	// Masters and Replicas are the initial roles. Replicas[i] replicates Masters[i].
+	// Masters and Replicas are the initial roles. Replicas[i] replicates Masters[i%len(Masters)].
 	Masters, Replicas []*Server
 
 	options  ClusterOptions
@@ -48,8 +51,11 @@ func StartCluster(t testing.TB, kind Kind, options ClusterOptions) *Cluster {
 	t.Helper()
 	Need(t, kind)
 	size := 2 * clusterShards
-	if options.NoReplicas {
+	switch {
+	case options.NoReplicas:
 		size = clusterShards
+	case options.TwoReplicas:
+		size = 3 * clusterShards
 	}
 	members := startMembers(t, kind, size, options)
 	c := &Cluster{
@@ -96,17 +102,19 @@ func (c *Cluster) URI() string {
 // promote its replica, until restore is called.
 func (c *Cluster) DetectFailures(t testing.TB) (restore func()) {
 	t.Helper()
-	set := func(timeout time.Duration) {
-		t.Helper()
-		for _, s := range c.running() {
-			err := s.Client.ConfigSet(t.Context(), "cluster-node-timeout", fmt.Sprint(timeout.Milliseconds())).Err()
-			if err != nil {
-				t.Fatalf("CONFIG SET on %s: %v", s.Addr, err)
-			}
+	c.SetNodeTimeout(t, shortNodeTimeout)
+	return func() { c.SetNodeTimeout(t, nodeTimeout) }
+}
+
+// SetNodeTimeout sets the cluster-node-timeout of the running members.
+func (c *Cluster) SetNodeTimeout(t testing.TB, timeout time.Duration) {
+	t.Helper()
+	for _, s := range c.running() {
+		err := s.Client.ConfigSet(t.Context(), "cluster-node-timeout", fmt.Sprint(timeout.Milliseconds())).Err()
+		if err != nil {
+			t.Fatalf("CONFIG SET on %s: %v", s.Addr, err)
 		}
 	}
-	set(shortNodeTimeout)
-	return func() { set(nodeTimeout) }
 }
 
 func (o ClusterOptions) member() Options {
@@ -204,7 +212,7 @@ func (c *Cluster) replicate(ctx context.Context) error {
 		}
 		// The command fails until the replica has met its master.
 		err := await(ctx, func(ctx context.Context) error {
-			return replica.Client.ClusterReplicate(ctx, c.ids[c.Masters[i]]).Err()
+			return replica.Client.ClusterReplicate(ctx, c.ids[c.Masters[i%len(c.Masters)]]).Err()
 		})
 		if err != nil {
 			return err
@@ -224,7 +232,7 @@ func (c *Cluster) awaitReady(ctx context.Context) error {
 			if err := infoHas(ctx, replica, "replication", "master_link_status:up"); err != nil {
 				return err
 			}
-			if err := infoHas(ctx, c.Masters[i], "replication", "state=online"); err != nil {
+			if err := checkOnline(ctx, c.Masters[i%len(c.Masters)], replica); err != nil {
 				return err
 			}
 		}

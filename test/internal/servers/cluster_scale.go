@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// AddShard adds a master without slots, and its replica, to a cluster that has replicas.
+// AddShard adds a master without slots, and its replica, to a cluster with one replica for each shard.
 // It returns the master when all members know both.
 func (c *Cluster) AddShard(t testing.TB) *Server {
 	t.Helper()

@@ -251,8 +251,7 @@ func (s *Sentinels) tune(ctx context.Context) error {
 func (s *Sentinels) replicasFollow(ctx context.Context) error {
 	for _, group := range s.Groups {
 		for _, replica := range group.Servers[1:] {
-			online := fmt.Sprintf("port=%d,state=online", replica.Port)
-			if err := infoHas(ctx, group.Servers[0], "replication", online); err != nil {
+			if err := checkOnline(ctx, group.Servers[0], replica); err != nil {
 				return err
 			}
 		}
