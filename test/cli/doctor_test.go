@@ -184,8 +184,7 @@ func TestDoctor_Sentinel(t *testing.T) {
 	b.run("redlock doctor", 1, "is a Sentinel", "?master=")
 }
 
-// A node behind Sentinel gets one warning if it lacks replicas, and is the only node or has a single address. The
-// advised set-up gets no warning.
+// A node behind Sentinel gets one warning if it lacks replicas, and is the only node or has a single address.
 func TestDoctor_SentinelReplicas(t *testing.T) {
 	b := newBed(t, 2)
 	others := " " + b.nodes
@@ -202,9 +201,55 @@ func TestDoctor_SentinelReplicas(t *testing.T) {
 	b.writeGuarded()
 	b.admit()
 	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "add replicas=1", "set restart_guard")
-	b.nodes = listed + "&replicas=1"
+}
+
+// promptReplicas are persistent servers whose replicas acknowledge writes as soon as they are online.
+var promptReplicas = servers.Options{Durable: true, Config: []string{"repl-diskless-sync no"}}
+
+// The only node gets a warning if none of its master's replicas may fail. The advised Sentinel set-up gets none.
+func TestDoctor_SpareReplica(t *testing.T) {
+	b := newBed(t, 2)
+	others := " " + b.nodes
+	s := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Master: promptReplicas})
+	node := "redis://" + strings.Join(s.Addrs(), ",") + "?master=leader"
+	b.nodes = node + "&replicas=1"
+	b.doctor(0, counts{"replicas warning": 1})
+
+	master := s.Groups[0].Servers[0]
+	master.AddReplica(t, master.Port)
+	for nodes, warnings := range map[string]int{
+		node: 0, master.Addr: 0, node + "&replicas=2": 1, node + "&replicas=2" + others: 0,
+	} {
+		b.nodes = nodes
+		b.doctor(0, counts{"replicas warning": warnings})
+	}
+
+	b.nodes = node + "&replicas=1"
 	b.writeGuarded()
-	b.doctor(0, counts{"sentinels warning": 0, "persistence ok": 1, "quorum ok": 1}, "--config guard.yaml")
+	b.admit()
+	b.run("redlock doctor --config guard.yaml", 0, "failed: 0, warnings: 0, unknown: 0")
+}
+
+// A cluster that is the only node gets one warning, for all shards, unless it requires some of its replicas but
+// not all. The advised cluster gets none.
+func TestDoctor_ClusterReplicas(t *testing.T) {
+	b := newBed(t, 2)
+	others := " " + b.nodes
+	c := servers.StartCluster(t, servers.Installed, servers.ClusterOptions{TwoReplicas: true, Member: promptReplicas})
+	for nodes, warnings := range map[string]int{
+		c.URI(): 1, c.Addrs()[0]: 1, c.URI() + "?replicas=2": 1, c.URI() + others: 0,
+	} {
+		b.nodes = nodes
+		b.doctor(0, counts{"replicas warning": warnings})
+	}
+	b.nodes = c.URI()
+	b.run("redlock doctor", 0, "two holders", "add replicas=1")
+
+	b.nodes = c.URI() + "?replicas=1"
+	b.run("redlock doctor", 0, "failed: 0, warnings: 0, unknown: 0")
+
+	c.Replicas[1].Kill(t) // one shard with one replica is enough
+	b.run("redlock doctor", 0, "while any one server is down", "warnings: 1,")
 }
 
 // Until the rewrite of the append-only file has succeeded, doctor says to wait for it, whatever else is set.
@@ -267,7 +312,9 @@ func TestDoctor_Cluster(t *testing.T) {
 	c := servers.StartCluster(t, servers.Installed, servers.ClusterOptions{NoReplicas: true})
 	c.Masters[2].Client.ConfigSet(t.Context(), "maxmemory-policy", "allkeys-lru")
 	for _, b.nodes = range []string{c.URI(), c.Addrs()[0]} {
-		b.doctor(0, counts{"role ok": 3, "independence ok": 3, "eviction warning": 1, "permissions ok": 1})
+		b.doctor(0, counts{
+			"role ok": 3, "independence ok": 3, "eviction warning": 1, "replicas warning": 0, "permissions ok": 1,
+		})
 	}
 	for _, master := range c.Masters { // the library uses sharded Pub/Sub
 		master.Client.ACLSetUser(t.Context(), "default", "-publish", "-subscribe")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -85,8 +84,25 @@ func sentinels(n redlock.Node, alone bool) verdict {
 	return verdict{}
 }
 
+// replicas returns the verdict on a node that one failed server can stop, or on a cluster that does not wait for
+// its replicas, or else the zero verdict. It is for the only node, because a quorum tolerates both.
+func (n *node) replicas() verdict {
+	required := n.config.Replicas
+	for _, s := range n.masters {
+		switch {
+		case required > 0 && s.replicas() == required:
+			const detail = "a master has only as many replicas as are required, so it cannot lock while any one server is down"
+			return verdict{Warning, detail, "give each master more replicas than the node requires, such as two for replicas=1"}
+		case required == 0 && s.replicas() > 0 && s.clustered():
+			const detail = "the node requires no replicas, so a master that is cut off or fails over can cause two holders"
+			return verdict{Warning, detail, "give each master two replicas, and add replicas=1 to the node " +
+				`(see "Redis Cluster" in docs/deployment.md)`}
+		}
+	}
+	return verdict{}
+}
+
 func (s server) role(n redlock.Node) verdict {
-	replicas, _ := strconv.Atoi(s.info["connected_slaves"])
 	switch {
 	case s.info["sentinel_masters"] != "":
 		return verdict{Failed, "the server is a Sentinel", "add ?master=NAME to the URI"}
@@ -94,8 +110,8 @@ func (s server) role(n redlock.Node) verdict {
 		return notReported("role")
 	case s.info["role"] != "master":
 		return verdict{Failed, "the server is a replica", "list its master instead, or run REPLICAOF NO ONE"}
-	case replicas < n.Replicas:
-		detail := fmt.Sprintf("%d of %d required replicas are connected", replicas, n.Replicas)
+	case s.replicas() < n.Replicas:
+		detail := fmt.Sprintf("%d of %d required replicas are connected", s.replicas(), n.Replicas)
 		return verdict{Failed, detail, "restore the replicas, or lower the node's replicas setting"}
 	}
 	return ok("master")

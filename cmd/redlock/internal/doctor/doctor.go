@@ -43,6 +43,9 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 		if v := sentinels(n.config, len(nodes) == 1); v != (verdict{}) {
 			all.add(name, "", "sentinels", v)
 		}
+		if v := n.replicas(); v != (verdict{}) && len(nodes) == 1 {
+			all.add(name, "", "replicas", v)
+		}
 		if n.permissions != (verdict{}) {
 			all.add(name, "", "permissions", n.permissions)
 		}

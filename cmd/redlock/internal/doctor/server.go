@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -57,6 +58,12 @@ func measure(ctx context.Context, client redis.UniversalClient, limit time.Durat
 	}
 	slices.Sort(times)
 	return times[pings/2], nil
+}
+
+// replicas returns the number of connected replicas, or 0 if INFO is denied.
+func (s server) replicas() int {
+	n, _ := strconv.Atoi(s.info["connected_slaves"])
+	return n
 }
 
 func (s server) clustered() bool { return s.info["cluster_enabled"] == "1" }
