@@ -209,7 +209,7 @@ bench-shared: ## Measure readers alone and with a writer, and write that section
 bench-renewal: ## Measure a process that holds up to a million locks, and write that section
 	cd test && $(GO) test -run '^$$' -bench Renewal -benchtime 1x -timeout 30m ./bench/report
 
-bench-deployments: ## Measure a cluster and the restart guard, and write that section
+bench-deployments: ## Measure a cluster, the restart guard and the advised set-ups, and write that section
 	cd test && $(GO) test -run '^$$' -bench Deployments -benchtime 1x ./bench/report
 
 bench-recipes: ## Measure a change of leader and a group of locks, and write that section

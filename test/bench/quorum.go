@@ -40,9 +40,10 @@ type Quorum struct {
 
 // A SetUp is a number of servers and the way to them, or else a cluster.
 type SetUp struct {
-	Nodes int
-	TLS   bool
-	Delay time.Duration // on the way to the first server
+	Nodes   int
+	TLS     bool
+	Durable bool          // with appendfsync always
+	Delay   time.Duration // on the way to the first server
 
 	Cluster bool // of three shards, which is the only node
 }
@@ -58,7 +59,7 @@ func (u SetUp) Start(tb testing.TB, callers int) *Quorum {
 	if missing := servers.Installed.Missing(); missing != "" {
 		tb.Fatal(missing)
 	}
-	var options servers.Options
+	options := servers.Options{Durable: u.Durable}
 	var secure *tls.Config
 	if u.TLS {
 		ca := servers.NewCA(tb)
