@@ -74,8 +74,8 @@ type Node struct {
 	// promoted replica whose clock is ahead. Defaults to none.
 	//
 	// It also keeps a master that is cut off from its replicas from granting locks,
-	// which [Config.RestartGuard] does not. Behind Sentinel, run two replicas, set
-	// Replicas to 1, and use the guard too.
+	// which [Config.RestartGuard] does not. Give each master two replicas, and set
+	// Replicas to 1. Behind Sentinel, use the guard too.
 	Replicas int
 
 	ConnectTimeout time.Duration // limits dialing plus authentication. Defaults to 2s.
