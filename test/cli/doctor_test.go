@@ -249,7 +249,7 @@ func TestDoctor_ClusterReplicas(t *testing.T) {
 	b.run("redlock doctor", 0, "failed: 0, warnings: 0, unknown: 0")
 
 	c.Replicas[1].Kill(t) // one shard with one replica is enough
-	b.run("redlock doctor", 0, "while any one server is down", "warnings: 1,")
+	b.run("redlock doctor", 0, c.Masters[1].Addr+" has no spare replica", "warnings: 1,")
 }
 
 // Until the rewrite of the append-only file has succeeded, doctor says to wait for it, whatever else is set.

@@ -91,11 +91,11 @@ func (n *node) replicas() verdict {
 	for _, s := range n.masters {
 		switch {
 		case required > 0 && s.replicas() == required:
-			const detail = "a master has only as many replicas as are required, so it cannot lock while any one server is down"
-			return verdict{Warning, detail, "give each master more replicas than the node requires, such as two for replicas=1"}
+			detail := fmt.Sprintf("the master %s has no spare replica, so locking stops if it or a replica fails", s.address)
+			return verdict{Warning, detail, fmt.Sprintf("restore or add replicas until each master has %d", required+1)}
 		case required == 0 && s.replicas() > 0 && s.clustered():
-			const detail = "the node requires no replicas, so a master that is cut off or fails over can cause two holders"
-			return verdict{Warning, detail, "give each master two replicas, and add replicas=1 to the node " +
+			const detail = "without replicas=1, a master that is cut off or fails over can cause two holders"
+			return verdict{Warning, detail, "run two replicas of each master, add replicas=1 to the node, and set ttl to 60s " +
 				`(see "Redis Cluster" in docs/deployment.md)`}
 		}
 	}
