@@ -21,7 +21,8 @@ import (
 // With the configuration of "Redis Cluster" in docs/deployment.md, a running job survives the crash of its master,
 // and that shard grants new locks. With one replica for each shard, it neither renews nor grants one.
 //
-// The test runs alone, because the manager has its default timeouts.
+// Only one replica may stand for election, and the crash comes when it has the lock, so that neither a split vote nor
+// a stale replica fails the test by chance. It runs alone, because the manager has its default timeouts.
 func TestCluster_Advice(t *testing.T) {
 	t.Run("two replicas", func(t *testing.T) {
 		t.Parallel()
@@ -77,7 +78,7 @@ func startAdvisedCluster(t *testing.T, options servers.ClusterOptions) *advisedC
 	options.Member.Config = strings.Split(settings, "\n")
 	c := &advisedCluster{Cluster: servers.StartCluster(t, servers.Default, options), t: t}
 	c.SetNodeTimeout(t, defaultNodeTimeout)
-	for _, second := range c.Replicas[len(c.Masters):] { // two candidates can split the vote, which delays the failover
+	for _, second := range c.Replicas[len(c.Masters):] {
 		require.NoError(t, second.Client.ConfigSet(t.Context(), "cluster-replica-no-failover", "yes").Err())
 	}
 	c.job = c.Key(t, c.Masters[0], "job")
@@ -89,7 +90,8 @@ func startAdvisedCluster(t *testing.T, options servers.ClusterOptions) *advisedC
 
 func (c *advisedCluster) newManager() *redlock.Manager {
 	var cfg redlock.Config
-	require.NoError(c.t, yaml.Unmarshal([]byte(section(c.t, "docs/deployment.md", "Redis Cluster").Blocks()[0].Text), &cfg))
+	documented := section(c.t, "docs/deployment.md", "Redis Cluster").Blocks()[0].Text
+	require.NoError(c.t, yaml.Unmarshal([]byte(documented), &cfg))
 	cfg.Nodes[0].Cluster = c.Addrs()
 	m, err := redlock.New(cfg)
 	require.NoError(c.t, err)
@@ -97,7 +99,7 @@ func (c *advisedCluster) newManager() *redlock.Manager {
 	return m
 }
 
-// runThroughCrash runs a nightly job, kills its master, and calls afterFailover from the job. It returns the job's error.
+// runThroughCrash runs a nightly job, kills its master, and calls afterFailover from it. It returns the job's error.
 func (c *advisedCluster) runThroughCrash(afterFailover func(context.Context, *redlock.Lock)) error {
 	t, successor := c.t, c.Replicas[0]
 	nightly := recipes.Job{Manager: c.runner, Name: c.job, Period: 24 * time.Hour}
