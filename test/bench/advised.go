@@ -10,8 +10,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // An AdvisedSetUp is a deployment that the manual advises. All of its servers have appendfsync always.
@@ -60,8 +62,10 @@ func onReplicatedMaster(roundTrip time.Duration) func(testing.TB, int) []Contest
 		if roundTrip > 0 {
 			port = proxy.StartRelay(tb, master.Addr, roundTrip).Port
 		}
-		master.AddReplica(tb, port)
-		master.AddReplica(tb, port)
+		require.NoError(tb, master.Client.ConfigSet(tb.Context(), "repl-diskless-sync", "no").Err())
+		for range 2 {
+			master.StartReplica(tb, port, servers.Options{Durable: true})
+		}
 		advised := func(name string, node redlock.Node) Contestant {
 			node.Replicas = 1
 			return redlockOn(name, newManager(tb, redlock.Config{Nodes: []redlock.Node{node}, RestartGuard: TTL}))

@@ -216,7 +216,7 @@ func TestDoctor_SpareReplica(t *testing.T) {
 	b.doctor(0, counts{"replicas warning": 1})
 
 	master := s.Groups[0].Servers[0]
-	master.AddReplica(t, master.Port)
+	master.StartReplica(t, master.Port, promptReplicas)
 	for nodes, warnings := range map[string]int{
 		node: 0, master.Addr: 0, node + "&replicas=2": 1, node + "&replicas=2" + others: 0,
 	} {

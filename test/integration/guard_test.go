@@ -157,7 +157,7 @@ func TestGuard_FirstReplica(t *testing.T) {
 	q := own(t, 1, servers.Options{Config: []string{"repl-diskless-sync-delay 0"}})
 	m := q.open(t, redlock.Config{RestartGuard: time.Hour})
 	admit(t, m)
-	startReplica(t, q.servers[0])
+	q.servers[0].StartReplica(t, q.servers[0].Port, servers.Options{})
 	q.lock(t, m)
 }
 

@@ -80,7 +80,7 @@ type replicaSet struct {
 func startReplicaSet(t *testing.T, kind servers.Kind, options servers.Options) topology {
 	options.Config = []string{"repl-diskless-sync-delay 0"}
 	r := &replicaSet{primary: servers.Start(t, kind, options)}
-	r.replica = startReplica(t, r.primary)
+	r.replica = r.primary.StartReplica(t, r.primary.Port, servers.Options{})
 	return r
 }
 
@@ -117,7 +117,9 @@ func (r *replicaSet) moveName(t *testing.T, n *network) {
 	n.move(r.replica, r.primary)
 }
 
-func (r *replicaSet) scaleOut(t *testing.T, _ func()) { r.added = startReplica(t, r.primary) }
+func (r *replicaSet) scaleOut(t *testing.T, _ func()) {
+	r.added = r.primary.StartReplica(t, r.primary.Port, servers.Options{})
+}
 
 func (r *replicaSet) scaleIn(t *testing.T) { r.added.Kill(t) }
 

@@ -58,17 +58,6 @@ func onEachKind(t *testing.T, kinds []servers.Kind, test func(*testing.T, server
 	}
 }
 
-// startReplica starts a replica of master, and returns when it is online.
-func startReplica(t *testing.T, master *servers.Server) *servers.Server {
-	t.Helper()
-	replica := servers.Start(t, master.Kind, servers.Options{Config: []string{
-		"repl-diskless-sync-delay 0",
-		fmt.Sprintf("replicaof %s %d", loopback.Host, master.Port),
-	}})
-	awaitInfo(t, master, fmt.Sprintf("port=%d,state=online", replica.Port))
-	return replica
-}
-
 // awaitInfo returns when the INFO of s contains want.
 func awaitInfo(t *testing.T, s *servers.Server, want string) {
 	t.Helper()
