@@ -223,6 +223,28 @@ func TestCluster_Recovery(t *testing.T) {
 	}
 }
 
+// A manager that has its own client recovers from a failover after which CLUSTER SHARDS omits the shard's slots.
+func TestCluster_OmittedSlots(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"seeds", "seeds-replicas", "member"} {
+		for _, event := range []string{"killed-master", "frozen-master"} {
+			t.Run(event+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					c := newClusterRig(t, clusterKinds[kind])
+					c.OmitSlotsAfterFailover()
+					// For a key without a master, go-redis pings another one under our mutex, which stops fake time.
+					for _, shard := range c.Shards() {
+						shard.Master().SetDelay(0, 0)
+						shard.Replica().SetDelay(0, 0)
+					}
+					requireRecovery(t, c.net, c.newManagerVia, recoveryTime, func() { clusterEvents[event](c) })
+				})
+			})
+		}
+	}
+}
+
 // A lock excludes others in every step of its slot's migration, and is released where it ends up.
 func TestCluster_Migration(t *testing.T) {
 	t.Parallel()

@@ -113,3 +113,28 @@ func TestCluster_FrozenMaster(t *testing.T) {
 		require.Between(t, "PTTL", c.Replicas[0].Client.PTTL(t.Context(), lock.Resource()).Val(), longTTL, time.Hour)
 	}
 }
+
+// Redis 7.0 goes on listing a master that has been replaced, as a shard without slots. By URI, that keeps no call
+// from visiting all masters.
+func TestCluster_ReplacedMaster(t *testing.T) {
+	t.Parallel()
+	c := servers.StartCluster(t, servers.Redis70, servers.ClusterOptions{})
+	key := c.Key(t, c.Masters[0], "job")
+	running := openDefault(t, parse(t, c.URI()))
+	require.NoError(t, retryNoQuorum(t, running.Ping))
+
+	c.Masters[0].Kill(t)
+	restore := c.DetectFailures(t)
+	c.AwaitMaster(t, key, c.Replicas[0])
+	restore()
+	acquireRetrying(t, running, key)
+	for _, m := range []*redlock.Manager{running, openDefault(t, parse(t, c.URI()))} {
+		require.Eventually(t, func() error {
+			list, err := m.List(t.Context(), key)
+			if err == nil && len(list.Locks) != 1 {
+				return fmt.Errorf("List = %v, want one lock", list)
+			}
+			return err
+		})
+	}
+}

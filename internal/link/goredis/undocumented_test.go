@@ -245,6 +245,43 @@ func TestUndocumented_SlotMap(t *testing.T) {
 	})
 }
 
+// With shardsFilter, a client uses CLUSTER SLOTS only while CLUSTER SHARDS lists a master that has been replaced.
+func TestUndocumented_ShardsFallback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		cluster := network.StartCluster(t, 3)
+		cluster.OmitSlotsAfterFailover()
+		var fallbacks atomic.Int32
+		count := func(c fakeredis.Command) (a fakeredis.Action) {
+			if c.Name == "CLUSTER" && c.Args[0] == "slots" {
+				fallbacks.Add(1)
+			}
+			return a
+		}
+		for _, shard := range cluster.Shards() {
+			shard.Master().OnCommand(count)
+			shard.Replica().OnCommand(count)
+		}
+		r := newClusterRoute(t, network, cluster)
+		require.NoError(t, r.cluster.ForEachShard(t.Context(), func(_ context.Context, member *redis.Client) error {
+			member.AddHook(shardsFilter{})
+			return nil
+		}))
+		r.reloadSlots(t.Context())
+		require.Equal(t, "requests for CLUSTER SLOTS on a healthy cluster", fallbacks.Load(), 0)
+
+		shard := cluster.Owner("a")
+		shard.MarkFailed()
+		r.reloadSlots(t.Context())
+		require.Equal(t, "requests for CLUSTER SLOTS before the failover", fallbacks.Load(), 0)
+
+		shard.Failover()
+		r.reloadSlots(t.Context())
+		require.Equal(t, "requests for CLUSTER SLOTS after the failover", fallbacks.Load(), 1)
+		require.Equal(t, "the master", r.addressFor(t.Context(), "a"), shard.Master().Address())
+	})
+}
+
 // idle and capacity describe the pool that pipelines use, also on a client from within.
 func TestUndocumented_PipelinePool(t *testing.T) {
 	for size, capacity := range map[int]int{0: 3 + redis.DefaultPipelinePoolSize, -1: 3} {

@@ -68,7 +68,7 @@ func (c *Cluster) describeSlotsLocked(n *Node) []any {
 func (c *Cluster) describeShardsLocked(n *Node) []any {
 	if !c.hasMemberLocked(n) {
 		alone := Shard{master: n}
-		return []any{[]any{"slots", []any{}, "nodes", []any{alone.describeLocked(n)}}}
+		return []any{[]any{"slots", []any{}, "nodes", []any{alone.describeLocked(n, "master")}}}
 	}
 	bounds := make(map[*Shard][]any)
 	for _, r := range c.rangesLocked() {
@@ -76,8 +76,12 @@ func (c *Cluster) describeShardsLocked(n *Node) []any {
 	}
 	var reply []any
 	for _, s := range c.shards {
-		members := []any{s.describeLocked(s.master), s.describeLocked(s.replica)}
-		reply = append(reply, []any{"slots", bounds[s], "nodes", members})
+		slots, otherRole := bounds[s], "replica"
+		if c.omitsSlots && s.replica == s.failed {
+			slots, otherRole = nil, "master"
+		}
+		members := []any{s.describeLocked(s.master, "master"), s.describeLocked(s.replica, otherRole)}
+		reply = append(reply, []any{"slots", slots, "nodes", members})
 	}
 	return reply
 }
@@ -89,12 +93,8 @@ func (s *Shard) endpointLocked(member *Node) []any {
 }
 
 // describeLocked returns a member as CLUSTER SHARDS lists it.
-func (s *Shard) describeLocked(member *Node) []any {
+func (s *Shard) describeLocked(member *Node, role string) []any {
 	host, port := splitAddress(s.addressLocked(member))
-	role := "replica"
-	if member == s.master {
-		role = "master"
-	}
 	health := "online"
 	if member == s.failed {
 		health = "fail"
