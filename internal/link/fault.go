@@ -87,6 +87,9 @@ func (cfg *Config) Explain(err error) error {
 	if IsTimeout(err) {
 		return fmt.Errorf("%w within %v%s", ErrNoConnection, cfg.ConnectTimeout, cfg.hint(err))
 	}
+	if expired := expiredCertificate(err); expired != nil { // an outage, because only the server can renew it
+		return fmt.Errorf("connect: %w", expired)
+	}
 	for _, known := range knownFaults {
 		if !IsDialError(err) && regexp.MustCompile(known.pattern).MatchString(err.Error()) {
 			detail := strings.TrimPrefix(Sanitize(err).Error(), errTLSHandshake.Error()+": ")

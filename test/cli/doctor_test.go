@@ -74,6 +74,16 @@ func TestDoctor_Faults(t *testing.T) {
 	b.run("redlock doctor", 1, "fix: first run CONFIG SET appendonly yes and wait", "then set appendfsync always")
 }
 
+// A server's expired certificate is an outage, which only the server's operator can end.
+func TestDoctor_ExpiredCertificate(t *testing.T) {
+	b := newBed(t, 0)
+	ca := servers.NewCA(t)
+	b.add(servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Expired(t)}})
+	b.nodes += "?ssl_ca_certs=" + ca.File(t)
+	b.run("redlock doctor", 1, "certificate has expired", "fix: renew the server's certificate")
+	b.run("redlock run job -- true", 69, "certificate has expired")
+}
+
 // Two addresses of one server are not independent.
 func TestDoctor_Duplicate(t *testing.T) {
 	b := newBed(t, 0)

@@ -1,13 +1,18 @@
 package integration
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
 	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -91,19 +96,24 @@ func (q *quorum) wantHint(t *testing.T, nodes any, words string) {
 // with a hint.
 func TestTLS_BadCertificate(t *testing.T) {
 	t.Parallel()
-	ca, other := servers.NewCA(t), servers.NewCA(t)
+	ca, other, ended := servers.NewCA(t), servers.NewCA(t), servers.NewExpiredCA(t)
 	for words, bad := range map[string]struct {
 		cert  servers.Pair
 		trust *servers.CA
-		field string
+		field string // empty if no setting can fix it
 	}{
-		"unknown authority":   {ca.Server(t), other, "nodes[0].ssl_ca_certs"},
-		"expired":             {ca.Expired(t), ca, "nodes[0].tls"},
-		"valid for 192.0.2.1": {ca.WrongName(t), ca, "nodes[0].tls_server_name"},
+		"unknown authority":                    {ca.Server(t), other, "nodes[0].ssl_ca_certs"},
+		"the server's certificate has expired": {ca.Expired(t), ca, ""},
+		"x509: certificate has expired":        {ended.Server(t), ended, "nodes[0].tls"},
+		"valid for 192.0.2.1":                  {ca.WrongName(t), ca, "nodes[0].tls_server_name"},
 	} {
 		q := own(t, 3, servers.Options{TLS: &servers.TLS{CA: ca, Cert: bad.cert}})
 		trusted := "&ssl_ca_certs=" + url.QueryEscape(bad.trust.File(t))
-		q.wantRefused(t, q.uris("rediss", "ssl_cert_reqs=optional"+trusted), bad.field, words)
+		if verifying := q.uris("rediss", "ssl_cert_reqs=optional"+trusted); bad.field == "" {
+			q.wantHint(t, verifying, words)
+		} else {
+			q.wantRefused(t, verifying, bad.field, words)
+		}
 		q.wantLocks(t, q.uris("rediss", "ssl_cert_reqs=CERT_NONE"+trusted), 0)
 		if bad.field == "nodes[0].tls_server_name" {
 			q.wantLocks(t, q.uris("rediss", "tls_server_name=192.0.2.1"+trusted), 0)
@@ -111,4 +121,57 @@ func TestTLS_BadCertificate(t *testing.T) {
 	}
 	q := shared(t, 3)
 	q.wantHint(t, q.uris("rediss", "timeout=0.5"), "not use TLS")
+}
+
+// A server's expired certificate is an outage on every kind of node, so an election resumes once the server has
+// loaded a new one.
+func TestTLS_ExpiredCertificate(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Expired(t)}})
+	trusted := "?ssl_ca_certs=" + url.QueryEscape(ca.File(t))
+	cluster := parse(t, "rediss+cluster://"+s.Addr+trusted)
+	sentinel := parse(t, "rediss+sentinel://"+s.Addr+"/locks"+trusted)
+	for _, node := range []redlock.Node{cluster, sentinel} { // the handshake fails before the kind of server matters
+		awaitExpired(t, openDefault(t, node))
+	}
+
+	var results []chan error
+	for _, node := range []redlock.Node{
+		parse(t, s.URI()+trusted),
+		borrow(t, redis.NewClient(&redis.Options{Addr: s.Addr, TLSConfig: ca.Config(t)})),
+	} {
+		m, name := openDefault(t, node), newResource(t)
+		result := make(chan error, 2)
+		results = append(results, result)
+		go func() {
+			result <- recipes.NewElection(m, name).Run(t.Context(), func(ctx context.Context, _ *redlock.Lock) error {
+				result <- nil
+				<-ctx.Done()
+				return nil
+			})
+		}()
+		awaitExpired(t, m)
+	}
+
+	s.LoadCertificate(t, ca.Server(t))
+	for _, result := range results {
+		require.NoError(t, require.Receive(t, "the election", result))
+	}
+}
+
+// awaitExpired requires that Lock gives up with an outage whose cause is an expired certificate.
+func awaitExpired(t *testing.T, m *redlock.Manager) {
+	t.Helper()
+	require.Eventually(t, func() error { // a first connection may take too long on a busy machine
+		_, err := m.Lock(t.Context(), newResource(t))
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		if errors.As(err, new(*redlock.ConfigError)) {
+			t.Fatalf("Lock = %v, want no *ConfigError", err)
+		}
+		if !strings.Contains(err.Error(), "certificate has expired") {
+			return fmt.Errorf("Lock = %w, want an expired certificate", err)
+		}
+		return nil
+	})
 }

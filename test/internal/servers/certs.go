@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -12,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 )
@@ -29,17 +31,15 @@ type CA struct {
 type Pair struct{ Cert, Key []byte }
 
 // NewCA makes a certificate authority that nobody else trusts.
-func NewCA(t testing.TB) *CA {
+func NewCA(t testing.TB) *CA { return newCA(t, authorityCert()) }
+
+// NewExpiredCA is like NewCA, but the authority's own certificate ended a day ago.
+func NewExpiredCA(t testing.TB) *CA { return newCA(t, expired(authorityCert())) }
+
+func newCA(t testing.TB, cert *x509.Certificate) *CA {
 	t.Helper()
 	ca := &CA{}
-	pair := ca.issue(t, &x509.Certificate{
-		// OpenSSL finds an authority by its name: no two may share one.
-		Subject:               pkix.Name{CommonName: "redlock test authority " + rand.Text()},
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageCertSign,
-	})
-	ca.PEM = pair.Cert
+	ca.PEM = ca.issue(t, cert).Cert
 	ca.harness = ca.Client(t)
 	return ca
 }
@@ -48,12 +48,7 @@ func NewCA(t testing.TB) *CA {
 func (ca *CA) Server(t testing.TB) Pair { return ca.issue(t, serverCert()) }
 
 // Expired is a certificate of a server that ended a day ago.
-func (ca *CA) Expired(t testing.TB) Pair {
-	cert := serverCert()
-	cert.NotBefore = time.Now().Add(-48 * time.Hour)
-	cert.NotAfter = time.Now().Add(-24 * time.Hour)
-	return ca.issue(t, cert)
-}
+func (ca *CA) Expired(t testing.TB) Pair { return ca.issue(t, expired(serverCert())) }
 
 // WrongName is a certificate of a server with another name and address.
 func (ca *CA) WrongName(t testing.TB) Pair {
@@ -104,6 +99,35 @@ func (ca *CA) harnessConfig() *tls.Config {
 		config.Certificates = []tls.Certificate{cert}
 	}
 	return config
+}
+
+// LoadCertificate makes a running server show another certificate to new connections.
+func (s *Server) LoadCertificate(t testing.TB, p Pair) {
+	t.Helper()
+	s.must(t, func(ctx context.Context) error {
+		lines, err := p.write(s.dir, "tls-cert-file", "tls-key-file")
+		if err != nil {
+			return err
+		}
+		setting, path, _ := strings.Cut(lines[0], " ")
+		return s.Client.ConfigSet(ctx, setting, path).Err() // which reads both files again
+	})
+}
+
+func expired(cert *x509.Certificate) *x509.Certificate {
+	cert.NotBefore = time.Now().Add(-48 * time.Hour)
+	cert.NotAfter = time.Now().Add(-24 * time.Hour)
+	return cert
+}
+
+func authorityCert() *x509.Certificate {
+	return &x509.Certificate{
+		// OpenSSL finds an authority by its name: no two may share one.
+		Subject:               pkix.Name{CommonName: "redlock test authority " + rand.Text()},
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+	}
 }
 
 func serverCert() *x509.Certificate {

@@ -35,6 +35,9 @@ func failure(err error, otherwise string) verdict {
 	if strings.Contains(detail, "max number of clients") {
 		return verdict{Failed, detail, "close idle connections to the server, or raise maxclients"}
 	}
+	if strings.Contains(detail, "the server's certificate has expired") {
+		return verdict{Failed, detail, "renew the server's certificate, and load it with CONFIG SET tls-cert-file"}
+	}
 	for word := range strings.FieldsFuncSeq(detail, func(r rune) bool { return !unicode.IsLetter(r) }) {
 		if fix, known := remedies[word]; known {
 			return verdict{Failed, detail, fix}
