@@ -12,12 +12,22 @@ end
 -- The incarnation changes on a restart and on a promotion. So does master_replid, but it also
 -- changes when the first replica connects, so it serves only as the key of a cache that saves
 -- the second INFO.
+--
+-- A master that has had no replica for repl-backlog-ttl sets master_replid2 to zeros, and loses
+-- nothing. It keeps its incarnation, because a promotion never sets zeros. A promotion can
+-- therefore go unnoticed only if no script looks for a whole repl-backlog-ttl after it.
 local function admission(hash, prefix)
   local replication = redis.call('INFO', 'replication')
   local replid = info_field(replication, 'master_replid:')
   local record, cached_for, id = unpack(redis.call('HMGET', hash, 'guard:' .. prefix, 'replid', 'incarnation'))
-  if not replid or cached_for ~= replid or info_field(replication, 'role:') ~= 'master' then
-    id = info_field(redis.call('INFO', 'server'), 'run_id:') .. info_field(replication, 'master_replid2:')
+  local is_master = info_field(replication, 'role:') == 'master'
+  if not replid or cached_for ~= replid or not is_master then
+    local run_id = info_field(redis.call('INFO', 'server'), 'run_id:')
+    local replid2 = info_field(replication, 'master_replid2:')
+    local same_process = id and string.sub(id, 1, #run_id) == run_id
+    if not (is_master and same_process and string.find(replid2, '^0+$')) then
+      id = run_id .. replid2
+    end
     if replid then
       redis.pcall('HSET', hash, 'replid', replid, 'incarnation', id)
     end

@@ -161,6 +161,39 @@ func TestGuard_FirstReplica(t *testing.T) {
 	q.lock(t, m)
 }
 
+// A promoted server keeps its locks and its vote when it frees its replication backlog, which resets
+// master_replid2. Whatever can lose a lock still starts a quarantine after that.
+func TestGuard_FreedBacklog(t *testing.T) {
+	t.Parallel()
+	for name, lose := range map[string]func(t *testing.T, s, other *servers.Server){
+		"restart":   func(t *testing.T, s, _ *servers.Server) { s.Restart(t) },
+		"promotion": func(t *testing.T, s, other *servers.Server) { s.CopyFrom(t, other) },
+		"FLUSHALL":  func(t *testing.T, s, _ *servers.Server) { require.NoError(t, s.Client.FlushAll(t.Context()).Err()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
+				pair := servers.StartN(t, kind, 2, servers.Options{Durable: true, Config: []string{"repl-diskless-sync no"}})
+				s, other := pair[0], pair[1]
+				s.CopyFrom(t, other)
+				cfg := patient(guarded("a", time.Hour))
+				cfg.Nodes = []redlock.Node{parse(t, s.URI())}
+				m := openConfig(t, cfg)
+				admit(t, m)
+				lock := acquire(t, m, "held")
+
+				s.FreeBacklog(t)
+				require.NoError(t, lock.Extend(t.Context(), 0))
+				require.NoError(t, cycle(t.Context(), openConfig(t, cfg), "job"))
+
+				other.CopyFrom(t, s) // so that a copy brings back the guard's records
+				lose(t, s, other)
+				require.ErrorContains(t, tryJob(t, openConfig(t, cfg)), "quarantined until")
+			})
+		})
+	}
+}
+
 // A server that restarts without its data is quarantined until the locks that it has forgotten have
 // expired, and then votes again.
 func TestGuard_RestartWithoutData(t *testing.T) {

@@ -89,6 +89,19 @@ func TestRollout_GuardElapsed(t *testing.T) {
 	})
 }
 
+// Earlier versions share the incarnation that the current one has kept for a server that has freed its backlog.
+func TestRollout_GuardFreedBacklog(t *testing.T) {
+	t.Parallel()
+	pair := servers.StartN(t, servers.Default, 2, servers.Options{Config: []string{"repl-diskless-sync no"}})
+	s := pair[0]
+	s.CopyFrom(t, pair[1])
+	args := []string{"-guard=2h", "job", s.URI()}
+	earlier := start(t, program(t, versions.WithLongMarks), args...)
+	earlier.admit([]*servers.Server{s})
+	s.FreeBacklog(t)
+	share(t, start(t, program(t, versions.Current), args...), earlier)
+}
+
 // The guard with which one version admitted a node limits the TTLs of the other.
 func TestRollout_GuardLimitsTTL(t *testing.T) {
 	t.Parallel()

@@ -26,6 +26,35 @@ func (s *Server) StartReplica(t testing.TB, port int, options Options) *Server {
 	return replica
 }
 
+// CopyFrom makes s a replica of source until it has all its data, and then promotes it.
+func (s *Server) CopyFrom(t testing.TB, source *Server) {
+	t.Helper()
+	s.must(t, func(ctx context.Context) error {
+		if err := s.Client.Do(ctx, "REPLICAOF", loopback.Host, source.Port).Err(); err != nil {
+			return err
+		}
+		err := await(ctx, func(ctx context.Context) error { return infoHas(ctx, s, "replication", "master_link_status:up") })
+		if err != nil {
+			return err
+		}
+		return s.Client.Do(ctx, "REPLICAOF", "NO", "ONE").Err()
+	})
+}
+
+// FreeBacklog makes a master without replicas free its replication backlog, as it does after repl-backlog-ttl.
+func (s *Server) FreeBacklog(t testing.TB) {
+	t.Helper()
+	s.must(t, func(ctx context.Context) error {
+		if err := infoHas(ctx, s, "replication", "repl_backlog_active:1"); err != nil {
+			return err
+		}
+		if err := s.Client.ConfigSet(ctx, "repl-backlog-ttl", "1").Err(); err != nil {
+			return err
+		}
+		return await(ctx, func(ctx context.Context) error { return infoHas(ctx, s, "replication", "repl_backlog_active:0") })
+	})
+}
+
 // checkOnline returns nil if master has finished synchronizing replica.
 func checkOnline(ctx context.Context, master, replica *Server) error {
 	return infoHas(ctx, master, "replication", fmt.Sprintf("port=%d,state=online", replica.Port))
