@@ -2,7 +2,6 @@ package recipes_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -102,23 +101,12 @@ func TestMark_NoteGuarded(t *testing.T) {
 	})
 }
 
-// A mark that the guard can protect is guarded: a node that has just lost its data does not grant it.
-func TestMark_ShortGuarded(t *testing.T) {
-	type row struct {
-		period  time.Duration // of which the mark lasts two thirds
-		granted bool
-	}
-	simulateEach(t, map[string]row{
-		"as long as the guard": {15 * time.Second, false},
-		"longer":               {16 * time.Second, true},
-	}, func(t *testing.T, n *network, row row) {
-		once := every(row.period, n.manager())
-		once.MarkManager = n.admitted(guarded)
-		require.NoError(t, once.MarkManager.Ping(t.Context()))
-		n.each((*fakeredis.Node).FlushAll)
-		ran, err := once.Do(t.Context(), work(0))
-		require.Equal(t, "ran", ran, row.granted)
-		require.Equal(t, "the error is ErrNoQuorum", errors.Is(err, redlock.ErrNoQuorum), !row.granted)
+// While the guard is being raised, a mark may last longer than the old guard, like any other.
+func TestMark_RaisedGuard(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		old, raised := n.admitted(guarded), n.start(redlock.Config{RestartGuard: time.Minute}).m
+		wantStart(t, true)(every(time.Minute, raised).Do(t.Context(), work(0)))
+		wantStart(t, false)(every(time.Minute, old).Do(t.Context(), fail))
 	})
 }
 
@@ -137,7 +125,7 @@ func TestMark_Quarantine(t *testing.T) {
 	})
 }
 
-// Nodes that have lost their data grant a long mark before the run's lock starts their quarantine. The error then
+// Nodes that have lost their data grant a mark before the run's lock starts their quarantine. The error then
 // names the mark, and the manager removes it after the quarantine.
 func TestMark_BeforeQuarantine(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {

@@ -167,13 +167,9 @@ func checkNotReserved(field, key string) error {
 
 func (c *Config) maxTTL() time.Duration { return cmp.Or(c.RestartGuard, node.MaxTTL) }
 
-func (c *Config) outlastsGuard(ttl time.Duration) bool {
-	return c.RestartGuard > 0 && ttl > c.RestartGuard
-}
-
 // usableTTL rounds ttl up to whole milliseconds, and rejects one that is too long or leaves no validity.
 func (c *Config) usableTTL(ttl time.Duration) (time.Duration, error) {
-	if c.outlastsGuard(ttl) {
+	if c.RestartGuard > 0 && ttl > c.RestartGuard {
 		return 0, configErrorf("ttl", "expected %v at most, got %v; lower it or raise restart_guard", c.RestartGuard, ttl)
 	}
 	return c.usableUnguardedTTL(ttl)

@@ -153,7 +153,7 @@ type lockOptions struct {
 	fence              bool
 	callerChosen       bool // another process may acquire with the same token next
 	ignoreReleaseError bool
-	unguarded          bool // it is a mark that outlasts the restart guard
+	unguarded          bool // it is a job's mark
 
 	check validator
 }
@@ -186,11 +186,12 @@ func (o *lockOptions) parse(cfg *Config, resource string, opts []LockOption) (er
 	}
 	o.attempts = cmp.Or(o.attempts, cfg.Attempts)
 	o.autoRenew = o.autoRenew || cfg.AutoRenew
-	o.unguarded = cfg.outlastsGuard(o.ttl) && slices.ContainsFunc(opts, isMark)
+	o.ttl = cmp.Or(o.ttl, cfg.TTL)
+	o.unguarded = slices.ContainsFunc(opts, isMark)
 	if o.unguarded {
 		o.ttl, err = cfg.usableUnguardedTTL(o.ttl)
 	} else {
-		o.ttl, err = cfg.usableTTL(cmp.Or(o.ttl, cfg.TTL))
+		o.ttl, err = cfg.usableTTL(o.ttl)
 	}
 	o.check.add(err)
 	if o.autoRenew && !o.noExpiry {
