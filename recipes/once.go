@@ -13,10 +13,10 @@ import (
 // Once runs a job on one of several machines that all trigger it at about the same time in each period.
 // Prefer [Job], which also copes with late, staggered and manual triggers. Once reads no clock.
 //
-// The first caller marks the period, with a lock on Name+":period" that is left to expire after two
-// thirds of it. No clocks are compared. Every period runs exactly once as long as its triggers are
-// less than a third of the period apart. More frequent triggers run the job at most once in two
-// thirds of the period. With [redlock.Config.RestartGuard], data loss can repeat a period, but runs do not overlap.
+// The first caller marks the period, with a lock on Name+":period" that is left to expire two thirds
+// of the period after its call began. No clocks are compared. Every period runs exactly once as long as its
+// triggers are less than a third of the period apart. Of more frequent triggers, at most one in two thirds of
+// the period runs the job. With [redlock.Config.RestartGuard], data loss can repeat a period, but runs do not overlap.
 type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
@@ -73,7 +73,7 @@ func (o Once) Run(
 	}
 	start := time.Now()
 	wait, _ := redlock.WaitLimit(opts...)
-	mark, err := o.mark(ctx, start.Add(min(wait, o.Period/3)))
+	mark, err := o.mark(ctx, start, wait)
 	if failure.IsContended(err) {
 		return false, ctx.Err()
 	}
@@ -87,16 +87,24 @@ func (o Once) Run(
 	return ran && !errors.Is(err, ErrNotStarted), err
 }
 
-// mark marks the period. It retries through an outage until the deadline.
-func (o Once) mark(ctx context.Context, deadline time.Time) (*redlock.Lock, error) {
+// mark marks the period of a call that began at start. It retries through an outage for the time of wait, but for a
+// third of the period at most. A retry shortens the TTL by its delay, so that the mark does not reach the next period.
+func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*redlock.Lock, error) {
 	k := o.marker()
-	ttl := o.Period - o.Period/3
+	fullTTL := o.Period - o.Period/3
+	deadline := start.Add(min(wait, o.Period/3))
+	ttl := fullTTL
 	mark, err := k.acquire(ctx, ttl)
 	for !failure.IsContended(err) && failure.IsOutage(err) && pause(ctx, min(retryDelay, time.Until(deadline))) &&
 		time.Now().Before(deadline) {
+		outage := err
+		ttl = fullTTL - time.Since(start)
 		mark, err = k.acquire(ctx, ttl)
+		if _, tooShort := ttlError(err); tooShort { // for the manager's margin or its renew_interval
+			return nil, outage
+		}
 	}
-	if failure.IsContended(err) && removeLongerMark(ctx, k, ttl) {
+	if failure.IsContended(err) && removeLongerMark(ctx, k, fullTTL) {
 		mark, err = k.acquire(ctx, ttl)
 	}
 	if bad, rejected := ttlError(err); rejected {

@@ -289,6 +289,36 @@ func TestOnce_AfterOutage(t *testing.T) {
 	})
 }
 
+// A mark that an outage has delayed covers the other triggers of its period, and none of the next.
+func TestOnce_LateMark(t *testing.T) {
+	type scenario struct{ period, outage time.Duration }
+	simulateEach(t, map[string]scenario{
+		"within the third": {21 * time.Second, 5 * time.Second},
+		"last retry":       {21 * time.Second, 7500 * time.Millisecond},
+		"minute":           {time.Minute, 20500 * time.Millisecond},
+	}, func(t *testing.T, n *network, s scenario) {
+		late, other := every(s.period, n.manager()), every(s.period, n.manager())
+		start := time.Now()
+		n.each((*fakeredis.Node).Kill)
+		time.AfterFunc(s.outage, func() { n.each((*fakeredis.Node).Start) })
+		wantStart(t, true)(late.Do(t.Context(), work(0), redlock.WithWait(30*time.Second)))
+		faketime.Sleep(s.period*2/3 - time.Since(start) - time.Second)
+		wantStart(t, false)(other.Do(t.Context(), fail))
+		faketime.Sleep(s.period - time.Since(start))
+		wantStart(t, true)(late.Do(t.Context(), work(0)))
+	})
+}
+
+// If the margin leaves no time for a late mark, the call reports the outage, and not a wrong Period.
+func TestOnce_LateMarkMargin(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		once := every(30*time.Second, n.start(redlock.Config{TTL: time.Minute, Margin: 15 * time.Second}).m)
+		n.each((*fakeredis.Node).Kill)
+		err := errOf(once.Do(t.Context(), fail, redlock.WithWait(time.Minute)))
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+	})
+}
+
 // A period whose mark Close has released runs elsewhere, and not here too.
 func TestOnce_MarkManagerClosed(t *testing.T) {
 	simulateEach(t, map[string]bool{"free": false, "after a wait": true}, func(t *testing.T, n *network, taken bool) {
