@@ -240,6 +240,27 @@ func TestDoctor_SpareReplica(t *testing.T) {
 	b.run("redlock doctor --config guard.yaml", 0, "failed: 0, warnings: 0, unknown: 0")
 }
 
+// A replica that is still synchronizing is neither a required nor a spare one.
+func TestDoctor_SyncingReplica(t *testing.T) {
+	b := newBed(t, 0)
+	master := b.add(promptReplicas)
+	b.nodes += "?replicas=1"
+	online := master.StartReplica(t, master.Port, promptReplicas)
+	// The next replica waits for a snapshot, which the master delays.
+	for setting, value := range map[string]string{"repl-diskless-sync": "yes", "repl-diskless-sync-delay": "3600"} {
+		require.NoError(t, master.Client.ConfigSet(t.Context(), setting, value).Err())
+	}
+	servers.Start(t, servers.Installed, servers.Options{Config: []string{fmt.Sprint("replicaof 127.0.0.1 ", master.Port)}})
+	awaitInfo(t, master.Client, "connected_slaves:2 state=wait_bgsave")
+	b.doctor(0, counts{"role ok": 1, "replicas warning": 1})
+
+	online.Kill(t)
+	awaitInfo(t, master.Client, "connected_slaves:1")
+	if out := b.run("redlock doctor", 1, "0 of 1 required replicas"); strings.Contains(out, "grant") {
+		t.Errorf("doctor advises a grant:\n%s", out)
+	}
+}
+
 // A cluster that is the only node gets one warning, for all shards, unless it requires some of its replicas but
 // not all. The advised cluster gets none.
 func TestDoctor_ClusterReplicas(t *testing.T) {
@@ -273,7 +294,7 @@ func TestDoctor_UnfinishedRewrite(t *testing.T) {
 		"aof_last_bgrewrite_status:err": func(t *testing.T, c *redis.Client) error { return obstructRewrite(t, c, 1) },
 		"aof_rewrite_scheduled:0 aof_last_bgrewrite_status:err": func(t *testing.T, c *redis.Client) error {
 			require.NoError(t, c.ConfigSet(t.Context(), "appendonly", "yes").Err())
-			awaitPersistence(t, c, "aof_rewrite_in_progress:0 aof_rewrite_scheduled:0")
+			awaitInfo(t, c, "aof_rewrite_in_progress:0 aof_rewrite_scheduled:0")
 			return errors.Join(obstructRewrite(t, c, 2), c.BgRewriteAOF(t.Context()).Err())
 		},
 	} {
@@ -284,7 +305,7 @@ func TestDoctor_UnfinishedRewrite(t *testing.T) {
 			require.NoError(t, prepare(t, client))
 			defer client.Do(ctx, "SHUTDOWN", "NOSAVE", "FORCE") // which also ends the slow child process
 			require.NoError(t, client.ConfigSet(ctx, "appendonly", "yes").Err())
-			awaitPersistence(t, client, state)
+			awaitInfo(t, client, state)
 			const advice = "wait until the rewrite has succeeded"
 			b.run("redlock doctor", 0, advice)
 			require.NoError(t, client.ConfigSet(ctx, "appendfsync", "always").Err())
@@ -302,11 +323,11 @@ func obstructRewrite(t *testing.T, c *redis.Client, n int) error {
 	return os.MkdirAll(filepath.Join(dir, "appendonlydir", fmt.Sprintf("appendonly.aof.%d.base.rdb", n)), 0o700)
 }
 
-// awaitPersistence waits until INFO persistence has all of the space-separated fields.
-func awaitPersistence(t *testing.T, c *redis.Client, fields string) {
+// awaitInfo waits until INFO has all of the space-separated fields.
+func awaitInfo(t *testing.T, c *redis.Client, fields string) {
 	t.Helper()
 	require.Eventually(t, func() error {
-		info := c.Info(t.Context(), "persistence").Val()
+		info := c.Info(t.Context()).Val()
 		for field := range strings.FieldsSeq(fields) {
 			if !strings.Contains(info, field) {
 				return fmt.Errorf("INFO lacks %s:\n%s", field, info)

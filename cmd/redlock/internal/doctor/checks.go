@@ -114,8 +114,8 @@ func (s server) role(n redlock.Node) verdict {
 	case s.info["role"] != "master":
 		return verdict{Failed, "the server is a replica", "list its master instead, or run REPLICAOF NO ONE"}
 	case s.replicas() < n.Replicas:
-		detail := fmt.Sprintf("%d of %d required replicas are connected", s.replicas(), n.Replicas)
-		return verdict{Failed, detail, "restore the replicas, or lower the node's replicas setting"}
+		detail := fmt.Sprintf("%d of %d required replicas are connected and synchronized", s.replicas(), n.Replicas)
+		return verdict{Failed, detail, "restore the replicas and let them synchronize, or lower the node's replicas setting"}
 	}
 	return ok("master")
 }

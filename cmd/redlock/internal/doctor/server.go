@@ -60,10 +60,17 @@ func measure(ctx context.Context, client redis.UniversalClient, limit time.Durat
 	return times[pings/2], nil
 }
 
-// replicas returns the number of connected replicas, or 0 if INFO is denied.
+// replicas returns how many replicas can acknowledge a write, or 0 if INFO is denied. One that is still
+// synchronizing cannot. A server that does not report their states is trusted.
 func (s server) replicas() int {
 	n, _ := strconv.Atoi(s.info["connected_slaves"])
-	return n
+	for field, value := range s.info {
+		_, state, reported := strings.Cut(value, "state=")
+		if strings.HasPrefix(field, "slave") && reported && !strings.HasPrefix(state, "online") {
+			n--
+		}
+	}
+	return max(n, 0)
 }
 
 func (s server) clustered() bool { return s.info["cluster_enabled"] == "1" }
