@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -74,6 +75,28 @@ func TestUnlock_CanceledContext(t *testing.T) {
 		start := time.Now()
 		require.ErrorIs(t, lock.Unlock(ended), redlock.ErrNoQuorum, context.Canceled)
 		require.Equal(t, "elapsed time", time.Since(start), 250*time.Millisecond)
+	})
+}
+
+// With a NodeTimeout, Unlock ignores a context that is done already. It waits that long for the replies to its
+// release, and as long again for those to the request that wakes the next waiter.
+func TestUnlock_CanceledHandoff(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
+		first := r.mustLock(r.newManager(redlock.Config{}), "a")
+		won := r.lockAsync(r.Manager, "a")
+		faketime.Advance(time.Second)
+		r.mustUnlock(first)
+		lock := <-won
+		synctest.Wait()
+		r.nodes[0].Do("DEL", "a") // so that the silent node would decide the release
+		r.nodes[1].OnCommand(func(c fakeredis.Command) fakeredis.Action {
+			return fakeredis.Action{Drop: strings.Contains(strings.Join(c.Args, " "), ":queue:")}
+		})
+		r.nodes[2].Pause()
+		start := time.Now()
+		require.NoError(t, lock.Unlock(canceledContext(t)))
+		require.Equal(t, "elapsed time", time.Since(start), 2*shortTimeout.NodeTimeout)
 	})
 }
 

@@ -155,7 +155,7 @@ func checkErrorKinds(r *run) (found []violation) {
 	return found
 }
 
-// checkDeadlines requires that no call outlasts its context, except for a release by unlockTime.
+// checkDeadlines requires that no call outlasts its context, except for a release.
 func checkDeadlines(r *run) (found []violation) {
 	calls := r.allCalls()
 	for _, c := range r.callers {
@@ -168,7 +168,7 @@ func checkDeadlines(r *run) (found []violation) {
 		for _, phase := range c.phases() {
 			limit := r.usage.deadline
 			if isRelease := len(phase.holds) > 0; isRelease {
-				limit += unlockTime
+				limit = r.releaseLimit(phase)
 			}
 			if r.usage.deadline > 0 && phase.length() > limit {
 				found = append(found, c.violated("outlasted its context"))
@@ -176,6 +176,16 @@ func checkDeadlines(r *run) (found []violation) {
 		}
 	}
 	return found
+}
+
+// releaseLimit returns how long a release may take in a cycle that has a deadline. With a NodeTimeout, it ignores a
+// context that has ended before, and waits that long both for its own replies and for those of the handoff.
+func (r *run) releaseLimit(release call) time.Duration {
+	endedBefore := release.from >= release.holds[0].requestedAt+r.usage.deadline
+	if r.usage.nodeTimeout > 0 && endedBefore {
+		return 2 * r.usage.nodeTimeout
+	}
+	return r.usage.deadline + unlockTime
 }
 
 // checkClose requires that Close returns in time. It must not blame a function of the caller, since none blocks.
