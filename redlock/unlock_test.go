@@ -79,10 +79,15 @@ func TestUnlock_CanceledContext(t *testing.T) {
 }
 
 // With a NodeTimeout, Unlock ignores a context that is done already. It waits that long for the replies to its
-// release, and as long again for those to the request that wakes the next waiter.
-func TestUnlock_CanceledHandoff(t *testing.T) {
+// release, and as long again for those to the request that wakes the next waiter. A context that ends during the call
+// limits both waits.
+func TestUnlock_SilentHandoff(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
+	type scenario struct{ deadline, want time.Duration }
+	forEachCase(t, 3, redlock.Config{NodeTimeout: time.Second}, map[string]scenario{
+		"done already": {0, 2 * time.Second},
+		"ends later":   {300 * time.Millisecond, 550 * time.Millisecond},
+	}, func(t *testing.T, r *rig, s scenario) {
 		first := r.mustLock(r.newManager(redlock.Config{}), "a")
 		won := r.lockAsync(r.Manager, "a")
 		faketime.Advance(time.Second)
@@ -95,8 +100,8 @@ func TestUnlock_CanceledHandoff(t *testing.T) {
 		})
 		r.nodes[2].Pause()
 		start := time.Now()
-		require.NoError(t, lock.Unlock(canceledContext(t)))
-		require.Equal(t, "elapsed time", time.Since(start), 2*shortTimeout.NodeTimeout)
+		require.NoError(t, lock.Unlock(withTimeout(t, s.deadline)))
+		require.Between(t, "elapsed time", time.Since(start), s.want, s.want+time.Millisecond)
 	})
 }
 
