@@ -101,7 +101,7 @@ func TestMark_NoteGuarded(t *testing.T) {
 	})
 }
 
-// While the guard is being raised, a mark may last longer than the old guard, like any other.
+// While the guard is being raised, a mark may last longer than the old guard.
 func TestMark_RaisedGuard(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		old, raised := n.admitted(guarded), n.start(redlock.Config{RestartGuard: time.Minute}).m

@@ -13,8 +13,8 @@ import (
 // Once runs a job on one of several machines that all trigger it at about the same time in each period.
 // Prefer [Job], which also copes with late, staggered and manual triggers. Once reads no clock.
 //
-// The first caller marks the period, with a lock on Name+":period" that is left to expire two thirds
-// of the period after its call began. No clocks are compared. Every period runs exactly once as long as its
+// The first caller marks the period, with a lock on Name+":period" that is left to expire about two
+// thirds of the period after its call. No clocks are compared. Every period runs exactly once as long as its
 // triggers are less than a third of the period apart. Of more frequent triggers, at most one in two thirds of
 // the period runs the job. With [redlock.Config.RestartGuard], data loss can repeat a period, but runs do not overlap.
 type Once struct {
@@ -32,7 +32,8 @@ type Once struct {
 // If fn fails or the process crashes, the period is not repeated, unless fn returns [ErrNotStarted]. If
 // the previous run still has the lock, it may have crashed, so Do waits for as long as a [Job] does.
 // [redlock.WithWait] replaces that time. It also makes Do wait through an outage, for a third of the period
-// at most, after which another caller's mark may be gone.
+// at most, after which another caller's mark may be gone. If the period is only a few seconds, the time to
+// reconnect can delay the mark so much that the next period is skipped.
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
@@ -88,7 +89,7 @@ func (o Once) Run(
 }
 
 // mark marks the period of a call that began at start. It retries through an outage for the time of wait, but for a
-// third of the period at most. A retry shortens the TTL by its delay, so that the mark does not reach the next period.
+// third of the period at most. A retry shortens the TTL by its delay, so that the mark expires as a prompt one would.
 func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*redlock.Lock, error) {
 	k := o.marker()
 	fullTTL := o.Period - o.Period/3

@@ -153,7 +153,7 @@ type lockOptions struct {
 	fence              bool
 	callerChosen       bool // another process may acquire with the same token next
 	ignoreReleaseError bool
-	unguarded          bool // it is a job's mark
+	unguarded          bool // it is the mark of a Job or a Once
 
 	check validator
 }
