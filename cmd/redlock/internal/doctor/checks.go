@@ -36,7 +36,7 @@ func failure(err error, otherwise string) verdict {
 		return verdict{Failed, detail, "close idle connections to the server, or raise maxclients"}
 	}
 	if strings.Contains(detail, "the server's certificate has expired") {
-		return verdict{Failed, detail, "renew the server's certificate, and load it with CONFIG SET tls-cert-file"}
+		return verdict{Failed, detail, "renew the server's certificate and make it load that, or correct this host's clock"}
 	}
 	for word := range strings.FieldsFuncSeq(detail, func(r rune) bool { return !unicode.IsLetter(r) }) {
 		if fix, known := remedies[word]; known {
