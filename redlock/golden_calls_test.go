@@ -86,7 +86,8 @@ func tryLockReport(ctx context.Context, r *rig, opts ...redlock.LockOption) erro
 // holdElsewhere has another manager acquire "report".
 func holdElsewhere(r *rig, opts ...redlock.LockOption) {
 	r.t.Helper()
-	r.mustLock(r.newManager(redlock.Config{}), "report", append(opts, redlock.WithTTL(time.Hour))...)
+	holder := r.newManager(redlock.Config{Owner: "web-1:815"})
+	r.mustLock(holder, "report", append(opts, redlock.WithTTL(time.Hour))...)
 	faketime.Advance(time.Second) // for the nodes that a majority does not wait for
 }
 
