@@ -7,6 +7,7 @@
 //	redlock inspect NAME
 //	redlock unlock NAME
 //	redlock doctor
+//	redlock admit
 //
 // The nodes come from --nodes, --config or REDLOCK_NODES. Run "redlock help" for details.
 package main
@@ -39,7 +40,7 @@ func newRootCommand() *cobra.Command {
 	}
 	source := newConfigSource(root.PersistentFlags())
 	root.AddCommand(newRunCommand(source), newListCommand(source), newInspectCommand(source),
-		newUnlockCommand(source), newDoctorCommand(source))
+		newUnlockCommand(source), newDoctorCommand(source), newAdmitCommand(source))
 	return root
 }
 

@@ -1,14 +1,11 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -60,17 +57,12 @@ func confirm(ctx context.Context, m *redlock.Manager, state redlock.State) error
 	newLockView(state).writeText(table)
 	_ = table.Flush()
 	warnOfCollision(state)
-	if !isTerminal(os.Stdin) {
-		return errors.New("cannot ask for confirmation without a terminal; use --yes")
-	}
+	question := "A live holder keeps working until its next renewal. Release the lock?"
 	if state.Shared {
-		fmt.Fprint(os.Stderr, "This ends all readers. ")
+		question = "This ends all readers. " + question
 	}
-	fmt.Fprint(os.Stderr, "A live holder keeps working until its next renewal. Release the lock? [y/N] ")
-	answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-	answer = strings.ToLower(strings.TrimSpace(answer))
-	if answer != "y" && answer != "yes" {
-		return withStatus(statusFailure, errors.New("not released"))
+	if err := ask(question, "not released"); err != nil {
+		return err
 	}
 	current, err := m.Inspect(ctx, state.Resource)
 	if err != nil {
