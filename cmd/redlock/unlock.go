@@ -17,6 +17,8 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 	cmd := &cobra.Command{Use: "unlock NAME", Short: "Release a lock, whoever holds it", Args: oneName}
 	yes := cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 	asJSON := cmd.Flags().Bool("json", false, "print the result as JSON")
+	var token tokenPrefix
+	cmd.Flags().Var(&token, "token", "release only the holder whose token has this `prefix`, as inspect prints it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := source.load()
 		if err != nil {
@@ -27,7 +29,12 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 			if err != nil {
 				return managerError(err)
 			}
-			if !hasKey(state) {
+			spared := token != "" && !token.identifies(state)
+			switch {
+			case spared && state.Locked:
+				summary := newLockView(state).summary()
+				return withStatus(statusFailure, fmt.Errorf("not released, because --token is not the holder's: %s", summary))
+			case spared, !hasKey(state):
 				return printResult(unlockResult{Name: args[0]}, *asJSON)
 			}
 			if !*yes {

@@ -93,7 +93,7 @@ func newHolder(owner, token string, remaining time.Duration) *holder {
 	if token == "" {
 		return nil
 	}
-	h := &holder{Owner: owner, TokenPrefix: token[:min(8, len(token)/2)], RemainingMS: remaining.Milliseconds()}
+	h := &holder{Owner: owner, TokenPrefix: shownPrefix(token), RemainingMS: remaining.Milliseconds()}
 	if remaining < 0 {
 		h.RemainingMS = -1
 	}

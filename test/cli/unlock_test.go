@@ -2,7 +2,12 @@
 
 package cli_test
 
-import "testing"
+import (
+	"regexp"
+	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+)
 
 // Unlock releases only the holder that the user has confirmed.
 func TestUnlock_Confirmation(t *testing.T) {
@@ -28,4 +33,52 @@ func TestUnlock_Confirmation(t *testing.T) {
 	set("\x1b[2J-token")
 	b.run("redlock unlock --yes job", 0, "released", `\x1b`)
 	b.requireKeys(0)
+}
+
+// shownToken returns the first prefix of a token that inspect prints for "job", without its dots.
+func (b *bed) shownToken() string {
+	b.Helper()
+	return regexp.MustCompile(`token (.+?)\.\.\.`).FindStringSubmatch(b.run("redlock inspect job", 0, "token "))[1]
+}
+
+// With --token, unlock releases only the acquisition that inspect has shown, and spares its successor.
+func TestUnlock_Token(t *testing.T) {
+	b := newBed(t, 1)
+	b.hold()
+	first := b.shownToken()
+	b.run("redlock unlock job --token "+first, 64, "--yes")
+	b.run("redlock unlock --yes job --token "+first+"...", 0, "released")
+	b.run("redlock unlock --yes job --token "+first, 0, "is free")
+
+	b.hold()
+	successor := b.shownToken()
+	for token, status := range map[string]int{first: 1, successor[:1]: 1, "": 64, "...": 64} {
+		b.run("redlock unlock --yes job --token='"+token+"'", status, "--token")
+		b.requireKeys(1)
+	}
+	b.run("redlock unlock --yes --json job --token "+successor, 0, `"released": true`)
+	b.requireKeys(0)
+
+	b.start(`redlock run -s --ttl 1h job -- sh -c 'echo ready; read line'`).expect("ready")
+	b.run("redlock unlock --yes job --token "+successor, 1, "1 reader")
+	b.requireKeys(1)
+}
+
+// With --token, unlock removes the keys of a free lock only if they are all of that acquisition.
+func TestUnlock_TokenOnMinority(t *testing.T) {
+	b := newBed(t, 3)
+	set := func(i int, token string) {
+		require.NoError(t, b.servers[i].Client.Set(t.Context(), "job", token, 0).Err())
+	}
+	set(0, "\x1b[2J-token")
+	shown := "'" + b.shownToken() + "'"
+	b.run("redlock unlock --yes job --token other", 0, "is free")
+	b.requireKeys(1)
+	b.run("redlock unlock --yes job --token "+shown, 0, "released")
+	b.requireKeys(0)
+
+	set(0, "\x1b[2J-token")
+	set(1, "another token")
+	b.run("redlock unlock --yes job --token "+shown, 1, "no holder has a majority")
+	b.requireKeys(2)
 }
