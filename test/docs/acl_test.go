@@ -14,6 +14,8 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -314,4 +316,33 @@ func TestACL_NoScripts(t *testing.T) {
 	m := newManager(t, redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}, KeyPrefix: "lock:"})
 	_, err := m.TryLock(t.Context(), "a")
 	require.ErrorAs[*redlock.ConfigError](t, err)
+}
+
+// With the steps of "Changing a password" in docs/deployment.md, both passwords work during the rollout. A process
+// that has kept the old one fails only when it reconnects.
+func TestACL_ChangePassword(t *testing.T) {
+	t.Parallel()
+	steps := pages.Spans(section(t, "docs/deployment.md", "Changing a password").Prose())
+	server := servers.Start(t, servers.Default, servers.Options{})
+	require.NoError(t, runCommand(t, server, pages.Blocks(t, root, "acl")[0].Text).Err())
+	connect := func(password string) *redlock.Manager {
+		nodes, err := redlock.ParseNodes("redis://locker:" + password + "@" + server.Addr)
+		require.NoError(t, err)
+		m := newManager(t, redlock.Config{Nodes: nodes, KeyPrefix: "lock:"})
+		require.NoError(t, m.Ping(t.Context()))
+		return m
+	}
+
+	require.NoError(t, runCommand(t, server, steps[0]).Err())
+	missed, deployed := connect("secret"), connect("new-secret")
+	require.NoError(t, runCommand(t, server, steps[1]).Err())
+	require.NoError(t, missed.Ping(t.Context()))
+
+	require.NoError(t, runCommand(t, server, "CLIENT KILL USER locker").Err())
+	require.Eventually(t, func() error { return deployed.Ping(t.Context()) })
+	err := recipes.NewElection(missed, "leader").Run(t.Context(), func(context.Context, *redlock.Lock) error {
+		t.Error("a process leads with the old password")
+		return nil
+	})
+	requirelock.ConfigError(t, err, "nodes[0].password")
 }
