@@ -26,10 +26,10 @@ func (*tokenPrefix) String() string { return "" }
 
 func (*tokenPrefix) Type() string { return "prefix" }
 
-// matches reports whether p is what inspect prints for token. Less than that could match a successor too.
+// matches reports whether p is what inspect prints for token, or more of it. Less could match a successor too.
 func (p tokenPrefix) matches(token string) bool {
 	shown := shownPrefix(token)
-	return string(p) == shown || string(p) == printable(shown)
+	return string(p) == printable(shown) || len(p) >= len(shown) && strings.HasPrefix(token, string(p))
 }
 
 // identifies reports whether p matches the holder of a lock. If the lock is free, it must match every key that

@@ -64,6 +64,15 @@ func TestUnlock_Token(t *testing.T) {
 	b.requireKeys(1)
 }
 
+// A longer prefix tells apart caller-chosen tokens that inspect shows alike.
+func TestUnlock_LongerToken(t *testing.T) {
+	b := newBed(t, 1)
+	require.NoError(t, b.servers[0].Client.Set(t.Context(), "job", "deploy-pipeline-1042", 0).Err())
+	b.run("redlock unlock --yes job --token deploy-pipeline-1041", 1, "not released")
+	b.run("redlock unlock --yes job --token deploy-pipeline-1042", 0, "released")
+	b.requireKeys(0)
+}
+
 // With --token, unlock removes the keys of a free lock only if they are all of that acquisition.
 func TestUnlock_TokenOnMinority(t *testing.T) {
 	b := newBed(t, 3)
