@@ -322,7 +322,9 @@ func TestACL_NoScripts(t *testing.T) {
 // that has kept the old one fails only when it reconnects.
 func TestACL_ChangePassword(t *testing.T) {
 	t.Parallel()
-	steps := pages.Spans(section(t, "docs/deployment.md", "Changing a password").Prose())
+	isOther := func(span string) bool { return !strings.HasPrefix(span, "ACL SETUSER ") }
+	steps := slices.DeleteFunc(pages.Spans(section(t, "docs/deployment.md", "Changing a password").Prose()), isOther)
+	require.Equal(t, "commands in the steps", len(steps), 2)
 	server := servers.Start(t, servers.Default, servers.Options{})
 	require.NoError(t, runCommand(t, server, pages.Blocks(t, root, "acl")[0].Text).Err())
 	connect := func(password string) *redlock.Manager {
