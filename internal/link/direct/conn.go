@@ -275,6 +275,7 @@ func (c *conn) monitor() {
 // checkProgress ends a connection whose reply is overdue. It allows one more tick, because that fails
 // every command in flight.
 func (c *conn) checkProgress() {
+	link.YieldToReplies()
 	d := c.transport
 	d.mu.Lock()
 	defer d.mu.UnlockAndRun()

@@ -75,10 +75,20 @@ func (t *Transport) serve(s *session) {
 	}
 }
 
+// maxYield is the longest turn of the scheduler with which a tick counts as silence. A pipeline may have to
+// connect first, which takes several turns.
+const maxYield = 2 * link.Tick
+
 func (t *Transport) tickShards(s *session) {
+	start := time.Now()
+	link.YieldToReplies()
+	starved := time.Since(start) > maxYield
 	t.mu.Lock()
 	defer t.mu.UnlockAndRun()
 	for _, shard := range t.shards {
+		if t.current == s && !starved {
+			shard.expireLocked() // can end the session
+		}
 		if t.current == s {
 			shard.tickLocked()
 		}
