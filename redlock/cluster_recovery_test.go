@@ -101,14 +101,24 @@ func (c *clusterRig) newManagerVia(dial dialer) *redlock.Manager {
 	case c.kind.member:
 		node = redlock.Node{Host: c.seeds[1], Dialer: dial}
 	case c.kind.client:
-		client := redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs: slices.Clone(c.seeds), ReadOnly: c.kind.readOnly,
-			Dialer: dial, Protocol: 2, DisableIdentity: true,
-			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-		})
-		c.t.Cleanup(func() { _ = client.Close() })
-		node = redlock.Client(client)
+		node = redlock.Client(c.newClient(redis.ClusterOptions{ReadOnly: c.kind.readOnly, Dialer: dial}))
 	}
+	return c.newManagerOn(node)
+}
+
+// newClient returns a client for the cluster that is closed with the test. options must have a Dialer.
+func (c *clusterRig) newClient(options redis.ClusterOptions) *redis.ClusterClient {
+	options.Addrs = slices.Clone(c.seeds)
+	options.Protocol = 2
+	options.DisableIdentity = true
+	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
+	client := redis.NewClusterClient(&options)
+	c.t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func (c *clusterRig) newManagerOn(node redlock.Node) *redlock.Manager {
+	c.t.Helper()
 	node.Replicas = c.kind.replicas
 	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}})
 	require.NoError(c.t, err)

@@ -158,7 +158,7 @@ func TestRepair_AfterLongAbsence(t *testing.T) {
 
 // A rolling restart is repaired node by node, although the application's commands occupy its clients.
 func TestRepair_BusyClient(t *testing.T) {
-	waitsForPool(t)
+	faketime.WaitsForPool(t)
 	forEachCase(t, 3, redlock.Config{}, map[string]redis.Options{
 		"full pool":   {PoolSize: 2},
 		"shared pool": {PoolSize: 2, PipelinePoolSize: -1},

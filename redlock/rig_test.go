@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"net"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -447,15 +446,4 @@ func newPatientManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = m.Close(context.Background()) })
 	return m
-}
-
-// waitsForPool is for a test in which a go-redis client waits for a connection. go-redis shares the timers
-// for that across bubbles, which crashes. The test must not be parallel.
-func waitsForPool(t *testing.T) {
-	emptyPools := func() {
-		runtime.GC()
-		runtime.GC() // pools are emptied in two steps
-	}
-	emptyPools()
-	t.Cleanup(emptyPools)
 }

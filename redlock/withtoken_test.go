@@ -175,7 +175,7 @@ func TestWithToken_RollBack(t *testing.T) {
 
 // A release that waits for a pooled connection beyond the TTL is dropped.
 func TestWithToken_ReleaseWaitsForPool(t *testing.T) {
-	waitsForPool(t)
+	faketime.WaitsForPool(t)
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		c := useClient(r, redis.Options{PoolSize: 1, PipelinePoolSize: -1})
 		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(5*time.Second))

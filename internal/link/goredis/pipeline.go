@@ -33,6 +33,7 @@ type pipeline struct {
 	// The transport's mutex guards these.
 	silence     link.Silence
 	abandonedAt time.Time
+	hits        *uint32 // of the pools, at the last tick at which they were full
 
 	// The worker sets these.
 	first           atomic.Pointer[onceCmd]
@@ -107,7 +108,21 @@ func (pl *pipeline) isWaitingForRoom(r *route) bool {
 		return true
 	}
 	first := pl.first.Load()
-	return first != nil && !first.written.Load() && r.isPoolFull()
+	unwritten := first != nil && !first.written.Load()
+	return unwritten && r.isPoolFull() || pl.isBehindOthers(r)
+}
+
+// isBehindOthers reports whether the pools are full, and yet have handed on a connection since an earlier call
+// found them full. The server is then replying to others. pl may well be waiting for a connection even if it
+// looks written, because a hook or a cluster client reads the arguments early.
+func (pl *pipeline) isBehindOthers(r *route) bool {
+	hits, full := r.poolHits(pl.ctx, pl.commands[0].key)
+	if !full {
+		return false
+	}
+	earlier := pl.hits
+	pl.hits = &hits
+	return earlier != nil && *earlier != hits
 }
 
 // roundTrip sends some commands of pl through a client, each after the optional command before.

@@ -149,9 +149,26 @@ func (r *route) hasLimiter() bool { return r.single != nil && r.single.Options()
 
 // isPoolFull reports whether the main pool of a single server has all its connections in use.
 func (r *route) isPoolFull() bool {
-	if r.single == nil {
-		return false
+	return r.single != nil && isFull(r.single.PoolStats(), r.single.Options().PoolSize)
+}
+
+// poolHits returns how often the pools for the server of key have reused a connection. It also reports
+// whether both have all their connections in use, which is unknown behind a wrapper that hides its client.
+func (r *route) poolHits(ctx context.Context, key string) (hits uint32, full bool) {
+	client := cmp.Or(r.single, r.masterFor(ctx, key))
+	if client == nil {
+		return 0, false
 	}
-	stats := r.single.PoolStats()
-	return stats.IdleConns == 0 && int(stats.TotalConns) >= r.single.Options().PoolSize
+	stats, options := client.PoolStats(), client.Options()
+	hits = stats.Hits
+	full = isFull(stats, options.PoolSize)
+	if dedicated := (*redis.PoolStats)(stats.PipelineStats); dedicated != nil {
+		hits += dedicated.Hits
+		full = full && isFull(dedicated, cmp.Or(options.PipelinePoolSize, redis.DefaultPipelinePoolSize))
+	}
+	return hits, full
+}
+
+func isFull(stats *redis.PoolStats, size int) bool {
+	return stats.IdleConns == 0 && int(stats.TotalConns) >= size
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -297,6 +298,45 @@ func TestUndocumented_PipelinePool(t *testing.T) {
 			require.Equal(t, "capacity", newRoute(client, client).capacity(), capacity)
 		})
 	}
+}
+
+// Full pools count hits while their server replies, and none while it is frozen.
+func TestUndocumented_PoolHits(t *testing.T) {
+	faketime.WaitsForPool(t)
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		cluster := network.StartCluster(t, 2)
+		master := cluster.Owner("a").Master()
+		master.SetDelay(time.Millisecond, time.Millisecond)
+		r := newClusterRoute(t, network, cluster)
+		mustPipeline(t, r.client, "SET", "a", "1")
+		_, full := r.poolHits(t.Context(), "a")
+		require.Equal(t, "idle pools are full", full, false)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		var calls sync.WaitGroup
+		for range 2 * r.capacity() {
+			calls.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = execOnce(ctx, r.client, [][]string{{"GET", "a"}})
+				}
+			})
+		}
+		defer calls.Wait()
+		defer cancel()
+		newHits := func() uint32 {
+			faketime.Advance(100 * time.Millisecond)
+			before, _ := r.poolHits(ctx, "a")
+			faketime.Advance(100 * time.Millisecond)
+			after, full := r.poolHits(ctx, "a")
+			require.Equal(t, "busy pools are full", full, true)
+			return after - before
+		}
+		require.Between(t, "hits while the server replies", newHits(), 1, math.MaxUint32)
+		master.Pause()
+		defer master.Resume()
+		require.Equal(t, "hits while it is frozen", newHits(), 0)
+	})
 }
 
 // A probe makes the pool discard a bad connection, and no other.
