@@ -31,6 +31,7 @@ type pipeline struct {
 	cancel   context.CancelFunc
 
 	// The transport's mutex guards these.
+	startedAt   time.Time
 	silence     link.Silence
 	abandonedAt time.Time
 	hits        *uint32 // of the pools, at the last tick at which they were full
@@ -78,6 +79,7 @@ func (pl *pipeline) add(c queuedCommand, r *link.Request, cfg *link.Config) {
 // also check the server. In a cluster, only the slot's master accepts a command anyway.
 func (pl *pipeline) sealLocked(parent context.Context) {
 	pl.ctx, pl.cancel = context.WithCancel(parent)
+	pl.startedAt = time.Now()
 	s := pl.session
 	if s.server.IsCluster() {
 		return
