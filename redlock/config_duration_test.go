@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -70,5 +71,28 @@ func TestParseDuration_Invalid(t *testing.T) {
 				requireConfigCause(t, name+": "+text, err, cause)
 			}
 		}
+	}
+}
+
+// A node's timeout that could mean milliseconds needs a unit. dial_timeout is in seconds, as in go-redis.
+func TestParseNodes_TimeoutWithoutUnit(t *testing.T) {
+	t.Parallel()
+	for _, node := range []any{
+		map[string]any{"host": "h", "timeout": 5000},
+		map[string]any{"host": "h", "timeout": "1000"},
+		"redis://h?timeout=5000",
+	} {
+		_, err := redlock.ParseNodes([]any{node})
+		require.Equal(t, "the field", require.ErrorAs[*redlock.ConfigError](t, err).Field, "nodes[0].timeout")
+		require.ErrorContains(t, err, "missing unit")
+	}
+	for query, want := range map[string]time.Duration{
+		"timeout=999":       999 * time.Second,
+		"timeout=5000ms":    5 * time.Second,
+		"dial_timeout=5000": 5000 * time.Second,
+	} {
+		node, err := redlock.ParseNode("redis://h?" + query)
+		require.NoError(t, err)
+		require.Equal(t, query, node.ConnectTimeout, want)
 	}
 }

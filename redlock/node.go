@@ -167,7 +167,8 @@ func ParseNode(uri string) (Node, error) {
 //
 //   - Address: host, port, socket, db.
 //   - Authentication: username, password.
-//   - Connection: client_name, timeout (for connecting; seconds or a duration).
+//   - Connection: client_name, timeout (for connecting; a duration, or a number
+//     of seconds below 1000).
 //   - TLS: tls or ssl, ssl_cert_reqs, ssl_ca_certs, ssl_certfile, ssl_keyfile,
 //     skip_verify, tls_server_name (see [Node.ServerName]).
 //   - Sentinel: sentinels, master or master_name, sentinel_username,

@@ -116,9 +116,9 @@ func parseTerm(number, unitName string) (time.Duration, error) {
 }
 
 // millisecondsFrom is the smallest number without a unit that may well mean
-// milliseconds, which other Redlock libraries use for these settings.
+// milliseconds, which other libraries use for these settings.
 var millisecondsFrom = map[string]int{
-	"ttl": 1000, "renew_interval": 1000, "restart_guard": 1000,
+	"ttl": 1000, "renew_interval": 1000, "restart_guard": 1000, "timeout": 1000,
 	"node_timeout": 10, "retry_delay_min": 10, "retry_delay_max": 10, "margin": 10,
 }
 
