@@ -6,28 +6,30 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
 // expiredCertificate describes err if it is about a certificate of the server that has expired or is not valid yet.
 // Otherwise it returns nil. Unlike that of err, its text does not change with the time.
-//
-// An expired root is not the server's, because it comes from the client's CA file.
 func expiredCertificate(err error) error {
 	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
-	if !ok || invalid.Reason != x509.Expired || invalid.Cert == nil {
-		return nil
-	}
 	cert := invalid.Cert
-	if selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject); selfSigned && !isLeaf(cert, err) {
+	if !ok || invalid.Reason != x509.Expired || cert == nil || !belongsToServer(cert, err) {
 		return nil
 	}
 	return fmt.Errorf("the server's certificate has expired or is not yet valid (it is valid from %s to %s)",
 		cert.NotBefore.Format(time.RFC3339), cert.NotAfter.Format(time.RFC3339))
 }
 
-// isLeaf reports whether cert is the first of the chain whose verification has failed with err.
-func isLeaf(cert *x509.Certificate, err error) bool {
-	chain, ok := errors.AsType[*tls.CertificateVerificationError](err)
-	return ok && len(chain.UnverifiedCertificates) > 0 && cert.Equal(chain.UnverifiedCertificates[0])
+// belongsToServer reports whether the server must replace cert, whose verification has failed with err. One that
+// it has not sent comes from the client's CA file. So does a root, even if the server has sent it too.
+func belongsToServer(cert *x509.Certificate, err error) bool {
+	sent, ok := errors.AsType[*tls.CertificateVerificationError](err)
+	if !ok { // the user's function has verified the chain
+		return !cert.IsCA
+	}
+	position := slices.IndexFunc(sent.UnverifiedCertificates, cert.Equal)
+	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
+	return position == 0 || position > 0 && !selfSigned
 }

@@ -160,6 +160,33 @@ func TestTLS_ExpiredCertificate(t *testing.T) {
 	}
 }
 
+// An expired intermediate is an outage if the server sends it, and a wrong setting if only the client's CA file has
+// it. An expired root is a wrong setting in either case.
+func TestTLS_ExpiredAuthority(t *testing.T) {
+	t.Parallel()
+	root, expiredRoot := servers.NewCA(t), servers.NewExpiredCA(t)
+	intermediate := root.ExpiredIntermediate(t)
+	start := func(issuer *servers.CA, sent []byte, trusted ...*servers.CA) (*quorum, []string) {
+		cert := issuer.Server(t)
+		cert.Cert = append(cert.Cert, sent...)
+		var file servers.CA
+		for _, ca := range trusted {
+			file.PEM = append(file.PEM, ca.PEM...)
+		}
+		q := own(t, 1, servers.Options{TLS: &servers.TLS{CA: root, Cert: cert}})
+		return q, q.uris("rediss", "ssl_ca_certs="+url.QueryEscape(file.File(t)))
+	}
+
+	q, uris := start(intermediate, nil, root, intermediate)
+	q.wantRefused(t, uris, "nodes[0].tls", "x509: certificate has expired")
+
+	q, uris = start(expiredRoot, expiredRoot.PEM, expiredRoot)
+	q.wantRefused(t, uris, "nodes[0].tls", "x509: certificate has expired")
+
+	_, uris = start(intermediate, intermediate.PEM, root)
+	awaitExpired(t, openDefault(t, parse(t, uris[0])))
+}
+
 // awaitExpired requires that Lock gives up with an outage whose cause is an expired certificate.
 func awaitExpired(t *testing.T, m *redlock.Manager) {
 	t.Helper()

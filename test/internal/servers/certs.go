@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -39,9 +40,23 @@ func NewExpiredCA(t testing.TB) *CA { return newCA(t, expired(authorityCert())) 
 func newCA(t testing.TB, cert *x509.Certificate) *CA {
 	t.Helper()
 	ca := &CA{}
+	ca.become(t, cert)
+	return ca
+}
+
+// become issues cert, and makes it the authority's own.
+func (ca *CA) become(t testing.TB, cert *x509.Certificate) {
+	t.Helper()
 	ca.PEM = ca.issue(t, cert).Cert
 	ca.harness = ca.Client(t)
-	return ca
+}
+
+// ExpiredIntermediate is an authority below ca whose certificate ended a day ago.
+func (ca *CA) ExpiredIntermediate(t testing.TB) *CA {
+	t.Helper()
+	intermediate := *ca
+	intermediate.become(t, expired(authorityCert()))
+	return &intermediate
 }
 
 // Server is a certificate for localhost and the loopback addresses.
@@ -141,8 +156,8 @@ func serverCert() *x509.Certificate {
 	}
 }
 
-// issue signs cert with the authority's key, or, for the authority's own
-// certificate, with the new one.
+// issue signs cert with the authority's key, or, for its first certificate, with
+// the new one. The certificate of an authority replaces that of ca.
 func (ca *CA) issue(t testing.TB, cert *x509.Certificate) Pair {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -154,12 +169,12 @@ func (ca *CA) issue(t testing.TB, cert *x509.Certificate) Pair {
 		cert.NotBefore = time.Now().Add(-time.Hour)
 		cert.NotAfter = time.Now().Add(24 * time.Hour)
 	}
-	if cert.IsCA {
-		ca.cert, ca.key = cert, key
-	}
-	der, err := x509.CreateCertificate(rand.Reader, cert, ca.cert, &key.PublicKey, ca.key)
+	der, err := x509.CreateCertificate(rand.Reader, cert, cmp.Or(ca.cert, cert), &key.PublicKey, cmp.Or(ca.key, key))
 	if err != nil {
 		t.Fatal(err)
+	}
+	if cert.IsCA {
+		ca.cert, ca.key = cert, key
 	}
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
