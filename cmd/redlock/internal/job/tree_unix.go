@@ -95,8 +95,8 @@ func (t *tree) reap() (states []syscall.WaitStatus, ended bool) {
 	changed := func(pid int, state syscall.WaitStatus) {
 		if pid == t.group && !t.commandReaped {
 			states = append(states, state)
-			t.commandReaped = !state.Stopped()
-		} else if pid == t.witness && !state.Stopped() {
+			t.commandReaped = hasEnded(state)
+		} else if pid == t.witness && hasEnded(state) {
 			t.witness = 0
 		}
 	}
@@ -115,6 +115,10 @@ func (t *tree) reap() (states []syscall.WaitStatus, ended bool) {
 	}
 	return states, t.groupEnded
 }
+
+// hasEnded reports whether a child has ended rather than stopped. On macOS and the BSDs, state.Stopped is
+// false after SIGSTOP.
+func hasEnded(state syscall.WaitStatus) bool { return state.Exited() || state.Signaled() }
 
 // reapChildren calls f for each child that has ended or stopped, and reports whether none is left.
 func reapChildren(f func(pid int, state syscall.WaitStatus)) (childless bool) {
