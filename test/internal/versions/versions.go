@@ -28,12 +28,13 @@ const (
 	WithEndedLocks   = "88291e08f0d31acfd477769baf85db3d4387cddd" // nothing starts under a lock that has ended
 	WithOwnCopies    = "ee19497b8341912e609384ac3e3a512a9e21af99" // a caller may reuse its strings and its context
 	WithLongMarks    = "9a4aa543e335ae88a8e3cf7b5286b5ad5de47a25" // a job's mark may outlast the restart guard
+	WithHolderNames  = "7a2605bca1b5ec8e71dd1d14fe388edb26698ddd" // the error for a taken lock names its holder
 )
 
 // released lists them in order.
 var released = []string{
 	BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile, WithObserve, WithSafeRepair,
-	WithMinorityRule, WithEndedLocks, WithOwnCopies, WithLongMarks,
+	WithMinorityRule, WithEndedLocks, WithOwnCopies, WithLongMarks, WithHolderNames,
 }
 
 // Current is the version of the working tree.
