@@ -11,10 +11,12 @@ import (
 var DeploymentRounds = Rounds{Callers: 64, N: 7, Turn: 300 * time.Millisecond}
 
 // CompareOnCluster compares all libraries on a cluster of three shards. Each stores one key for a lock.
-func CompareOnCluster(tb testing.TB) []Turns {
+func CompareOnCluster(tb testing.TB, callers int) []Turns {
 	tb.Helper()
-	q := SetUp{Cluster: true}.Start(tb, DeploymentRounds.Callers)
-	return DeploymentRounds.Compare(tb, q.Contestants(tb)...)
+	rounds := DeploymentRounds
+	rounds.Callers = callers
+	q := SetUp{Cluster: true}.Start(tb, callers)
+	return rounds.Compare(tb, q.Contestants(tb)...)
 }
 
 // GuardRatio returns the throughput with a restart guard, relative to that without.

@@ -25,9 +25,13 @@ func BenchmarkRecipes(b *testing.B) { writeSection(b, recipesSection(b)) }
 
 func deploymentsSection(b *testing.B) string {
 	var cluster table
-	for _, turns := range bench.CompareOnCluster(b) {
-		checkFailures(b, turns)
-		cluster.add(turns.Name(), "%.0f", turns.PerSecond())
+	for _, callers := range []int{1, bench.DeploymentRounds.Callers} {
+		b.Run("cluster", func(b *testing.B) {
+			for _, turns := range bench.CompareOnCluster(b, callers) {
+				checkFailures(b, turns)
+				cluster.add(turns.Name(), "%.0f", turns.PerSecond())
+			}
+		})
 	}
 	guard := bench.GuardRatio(b)
 	advised := advisedRows(b)
