@@ -34,7 +34,8 @@ type pipeline struct {
 	startedAt   time.Time
 	silence     link.Silence
 	abandonedAt time.Time
-	hits        *uint32 // of the pools, at the last tick at which they were full
+	firstLoad   poolLoad // at the first tick at which the pools were full
+	lastLoad    poolLoad // at the last one
 
 	// The worker sets these.
 	first           atomic.Pointer[onceCmd]
@@ -104,27 +105,35 @@ func (t *Transport) execute(pl *pipeline) {
 	t.roundTrip(pl, r.client, pl.commands, nil)
 }
 
-// isWaitingForRoom reports whether pl has had to wait for a connection since the last call.
+// isWaitingForRoom reports whether pl may have been waiting for a connection since the last tick, so that its
+// silence says nothing about the server. Call it once for each tick.
 func (pl *pipeline) isWaitingForRoom(r *route) bool {
 	if pl.waitsForRoom.Swap(false) {
+		pl.firstLoad = poolLoad{} // its next try is last in line again
 		return true
 	}
+	behindOthers := pl.trackLoad(r.loadFor(pl.ctx, pl.commands[0].key))
 	first := pl.first.Load()
 	unwritten := first != nil && !first.written.Load()
-	return unwritten && r.isPoolFull() || pl.isBehindOthers(r)
+	return behindOthers || unwritten && r.isPoolFull() // blocking commands fill a pool without making hits
 }
 
-// isBehindOthers reports whether the pools are full, and yet have handed on a connection since an earlier call
-// found them full. The server is then replying to others. pl may well be waiting for a connection even if it
-// looks written, because a hook or a cluster client reads the arguments early.
-func (pl *pipeline) isBehindOthers(r *route) bool {
-	hits, full := r.poolHits(pl.ctx, pl.commands[0].key)
-	if !full {
+// trackLoad records the load at a tick, and reports whether pl may be behind other calls in a line that moves. It
+// can look written nevertheless, because a hook or a cluster client reads its arguments early.
+//
+// Hits in full pools show that the server is replying. Once the calls that were waiting with pl have been served,
+// pl has a connection too, and that one may be dead.
+func (pl *pipeline) trackLoad(load poolLoad) (behindOthers bool) {
+	if !load.full {
 		return false
 	}
-	earlier := pl.hits
-	pl.hits = &hits
-	return earlier != nil && *earlier != hits
+	if !pl.firstLoad.full {
+		pl.firstLoad = load
+		pl.lastLoad = load
+	}
+	moving := load.hits != pl.lastLoad.hits
+	pl.lastLoad = load
+	return moving && load.served-pl.firstLoad.served < pl.firstLoad.waiting
 }
 
 // roundTrip sends some commands of pl through a client, each after the optional command before.

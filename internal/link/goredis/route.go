@@ -152,21 +152,33 @@ func (r *route) isPoolFull() bool {
 	return r.single != nil && isFull(r.single.PoolStats(), r.single.Options().PoolSize)
 }
 
-// poolHits returns how often the pools for the server of key have reused a connection. It also reports
-// whether both have all their connections in use, which is unknown behind a wrapper that hides its client.
-func (r *route) poolHits(ctx context.Context, key string) (hits uint32, full bool) {
+// A poolLoad describes a client's pools for one server: the main one, and any for pipelines. A call waits only for
+// the main one.
+type poolLoad struct {
+	full    bool   // both have all their connections in use
+	hits    uint32 // how often they have reused a connection
+	waiting uint32 // the calls that are waiting now
+	served  uint32 // the calls that have ended their wait for the main pool
+}
+
+// loadFor returns the load for the server of key, or the zero value behind a wrapper that hides its client.
+func (r *route) loadFor(ctx context.Context, key string) poolLoad {
 	client := cmp.Or(r.single, r.masterFor(ctx, key))
 	if client == nil {
-		return 0, false
+		return poolLoad{}
 	}
 	stats, options := client.PoolStats(), client.Options()
-	hits = stats.Hits
-	full = isFull(stats, options.PoolSize)
-	if dedicated := (*redis.PoolStats)(stats.PipelineStats); dedicated != nil {
-		hits += dedicated.Hits
-		full = full && isFull(dedicated, cmp.Or(options.PipelinePoolSize, redis.DefaultPipelinePoolSize))
+	load := poolLoad{
+		full:    isFull(stats, options.PoolSize),
+		hits:    stats.Hits,
+		waiting: stats.PendingRequests,
+		served:  stats.Hits + stats.Misses + stats.Timeouts,
 	}
-	return hits, full
+	if dedicated := (*redis.PoolStats)(stats.PipelineStats); dedicated != nil {
+		load.full = load.full && isFull(dedicated, cmp.Or(options.PipelinePoolSize, redis.DefaultPipelinePoolSize))
+		load.hits += dedicated.Hits
+	}
+	return load
 }
 
 func isFull(stats *redis.PoolStats, size int) bool {

@@ -310,8 +310,7 @@ func TestUndocumented_PoolHits(t *testing.T) {
 		master.SetDelay(time.Millisecond, time.Millisecond)
 		r := newClusterRoute(t, network, cluster)
 		mustPipeline(t, r.client, "SET", "a", "1")
-		_, full := r.poolHits(t.Context(), "a")
-		require.Equal(t, "idle pools are full", full, false)
+		require.Equal(t, "idle pools are full", r.loadFor(t.Context(), "a").full, false)
 
 		ctx, cancel := context.WithCancel(t.Context())
 		var calls sync.WaitGroup
@@ -326,16 +325,41 @@ func TestUndocumented_PoolHits(t *testing.T) {
 		defer cancel()
 		newHits := func() uint32 {
 			faketime.Advance(100 * time.Millisecond)
-			before, _ := r.poolHits(ctx, "a")
+			before := r.loadFor(ctx, "a")
 			faketime.Advance(100 * time.Millisecond)
-			after, full := r.poolHits(ctx, "a")
-			require.Equal(t, "busy pools are full", full, true)
-			return after - before
+			after := r.loadFor(ctx, "a")
+			require.Equal(t, "busy pools are full", after.full, true)
+			return after.hits - before.hits
 		}
 		require.Between(t, "hits while the server replies", newHits(), 1, math.MaxUint32)
 		master.Pause()
 		defer master.Resume()
 		require.Equal(t, "hits while it is frozen", newHits(), 0)
+	})
+}
+
+// A full pool counts the calls that wait, and serves them in order.
+func TestUndocumented_PoolOrder(t *testing.T) {
+	faketime.WaitsForPool(t)
+	synctest.Test(t, func(t *testing.T) {
+		const callers = 10
+		network := fakeredis.NewNet()
+		server := network.Start(t, address)
+		client := newClient(t, network, redis.Options{PoolSize: 1, PipelinePoolSize: -1})
+		r := newRoute(client, client)
+		mustPipeline(t, client, "PING")
+		server.Pause()
+		var calls sync.WaitGroup
+		for i := range callers {
+			calls.Go(func() { _, _ = execOnce(t.Context(), client, [][]string{{"APPEND", "order", fmt.Sprint(i)}}) })
+			synctest.Wait()
+		}
+		before := r.loadFor(t.Context(), "order")
+		require.Equal(t, "waiting calls", before.waiting, callers-1)
+		server.Resume()
+		calls.Wait()
+		require.Equal(t, "served calls", r.loadFor(t.Context(), "order").served-before.served, before.waiting)
+		require.Equal(t, "their order", server.Get("order"), "0123456789")
 	})
 }
 
