@@ -25,11 +25,11 @@ func expiredCertificate(err error) error {
 // belongsToServer reports whether the server must replace cert, whose verification has failed with err. One that
 // it has not sent comes from the client's CA file. So does a root, even if the server has sent it too.
 func belongsToServer(cert *x509.Certificate, err error) bool {
+	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
 	sent, ok := errors.AsType[*tls.CertificateVerificationError](err)
-	if !ok { // the user's function has verified the chain
-		return !cert.IsCA
+	if !ok { // it comes from a callback in the user's tls.Config
+		return !selfSigned
 	}
 	position := slices.IndexFunc(sent.UnverifiedCertificates, cert.Equal)
-	selfSigned := bytes.Equal(cert.RawIssuer, cert.RawSubject)
 	return position == 0 || position > 0 && !selfSigned
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -166,25 +167,28 @@ func TestTLS_ExpiredAuthority(t *testing.T) {
 	t.Parallel()
 	root, expiredRoot := servers.NewCA(t), servers.NewExpiredCA(t)
 	intermediate := root.ExpiredIntermediate(t)
-	start := func(issuer *servers.CA, sent []byte, trusted ...*servers.CA) (*quorum, []string) {
-		cert := issuer.Server(t)
-		cert.Cert = append(cert.Cert, sent...)
-		var file servers.CA
-		for _, ca := range trusted {
-			file.PEM = append(file.PEM, ca.PEM...)
-		}
-		q := own(t, 1, servers.Options{TLS: &servers.TLS{CA: root, Cert: cert}})
-		return q, q.uris("rediss", "ssl_ca_certs="+url.QueryEscape(file.File(t)))
+	for name, c := range map[string]struct {
+		issuer        *servers.CA
+		sent, trusted []byte // after the server's certificate, and in the CA file
+		outage        bool
+	}{
+		"sent intermediate":    {issuer: intermediate, sent: intermediate.PEM, trusted: root.PEM, outage: true},
+		"trusted intermediate": {issuer: intermediate, trusted: slices.Concat(root.PEM, intermediate.PEM)},
+		"sent root":            {issuer: expiredRoot, sent: expiredRoot.PEM, trusted: expiredRoot.PEM},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cert := c.issuer.Server(t)
+			cert.Cert = append(cert.Cert, c.sent...)
+			q := own(t, 1, servers.Options{TLS: &servers.TLS{CA: root, Cert: cert}})
+			file := servers.CA{PEM: c.trusted}
+			uris := q.uris("rediss", "ssl_ca_certs="+url.QueryEscape(file.File(t)))
+			if c.outage {
+				awaitExpired(t, openDefault(t, parse(t, uris[0])))
+			} else {
+				q.wantRefused(t, uris, "nodes[0].tls", "x509: certificate has expired")
+			}
+		})
 	}
-
-	q, uris := start(intermediate, nil, root, intermediate)
-	q.wantRefused(t, uris, "nodes[0].tls", "x509: certificate has expired")
-
-	q, uris = start(expiredRoot, expiredRoot.PEM, expiredRoot)
-	q.wantRefused(t, uris, "nodes[0].tls", "x509: certificate has expired")
-
-	_, uris = start(intermediate, intermediate.PEM, root)
-	awaitExpired(t, openDefault(t, parse(t, uris[0])))
 }
 
 // awaitExpired requires that Lock gives up with an outage whose cause is an expired certificate.
