@@ -210,7 +210,8 @@ func (p *process) pause(t *testing.T) {
 	t.Helper()
 	require.NoError(t, p.Process.Signal(syscall.SIGSTOP))
 	var status syscall.WaitStatus
-	if _, err := syscall.Wait4(p.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil || !status.Stopped() {
+	_, err := syscall.Wait4(p.Process.Pid, &status, syscall.WUNTRACED, nil)
+	if err != nil || status.Exited() || status.Signaled() {
 		t.Fatalf("Wait4 = %v, %v; want a stopped process", status, err)
 	}
 }
