@@ -96,7 +96,8 @@ func TestPipeline_DistantServer(t *testing.T) {
 	})
 }
 
-// A pipeline that is stuck delays no call after its first millisecond, and an earlier one until the next tick.
+// A pipeline that is stuck delays no call after its first millisecond, and an earlier one at most until the
+// next tick.
 func TestPipeline_Stuck(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ after, wait time.Duration }{

@@ -26,7 +26,7 @@ func (s *Silence) Tick(timeout time.Duration) (overdue bool) {
 // Reset records that no reply is due, or that one has arrived.
 func (s *Silence) Reset() { s.ticks = 0 }
 
-// YieldToReplies lets the replies that have arrived be read. It must precede a verdict that a reply is late.
+// YieldToReplies lets the replies that have arrived be read. Call it before judging a reply late.
 //
 // The scheduler runs a goroutine that a timer has woken at once, and one that the network has woken after all
 // the others that are ready. In a process that keeps its CPUs busy, a timer would otherwise always beat the reply.

@@ -75,8 +75,8 @@ func (t *Transport) serve(s *session) {
 	}
 }
 
-// maxYield is the longest turn of the scheduler with which a tick counts as silence. A pipeline may have to
-// connect first, which takes several turns.
+// If a yield takes longer than maxYield, the process is short of CPU, and the tick does not count as silence. A
+// pipeline may have to connect first, which takes several such turns of the scheduler.
 const maxYield = 2 * link.Tick
 
 func (t *Transport) tickShards(s *session) {
