@@ -20,10 +20,15 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// procedures are the two uses of "Changing the nodes" in docs/deployment.md.
+// procedures are the uses of "Changing the nodes" in docs/deployment.md.
 var procedures = map[string]func(f *fleet){
 	"from one server to three": func(f *fleet) {
 		f.start(1)
+		f.addNode()
+		f.addNode()
+	},
+	"from Sentinel to three nodes": func(f *fleet) {
+		f.startBehindSentinel()
 		f.addNode()
 		f.addNode()
 	},
@@ -72,6 +77,15 @@ func TestNodes_WithoutCopying(t *testing.T) {
 	require.ErrorIs(t, f.stop(), errRepeatedRun)
 }
 
+// Behind Sentinel, a copy of the master becomes a replica again, and locking stops.
+func TestNodes_CopyOfMaster(t *testing.T) {
+	f := newFleet(t, shortTTL)
+	f.copiesMaster = true
+	f.startBehindSentinel()
+	f.addNode()
+	require.ErrorContains(t, f.stop(), "is a replica")
+}
+
 var errRepeatedRun = errors.New("a job has run twice")
 
 const fleetSize = 3
@@ -82,11 +96,13 @@ type fleet struct {
 	bed                        *bed
 	guard                      time.Duration
 	skipsCopying, skipsWaiting bool
+	copiesMaster               bool // behind Sentinel
 
-	nodes    []*servers.Server // the deployed list
-	services [fleetSize]*service
-	runs     []int // how often the job has run, for each of its keys
-	occupied atomic.Bool
+	sentinels *servers.Sentinels // nil, or those of the first node
+	nodes     []*servers.Server  // the deployed list
+	services  [fleetSize]*service
+	runs      []int // how often the job has run, for each of its keys
+	occupied  atomic.Bool
 
 	failed context.Context // its cause is the first failure of a service
 	fail   context.CancelCauseFunc
@@ -105,18 +121,19 @@ func newFleet(t *testing.T, guard time.Duration) *fleet {
 	return f
 }
 
-// startServer starts a server whose backlog lasts a little longer than a quarantine, as an hour does in production.
-func (f *fleet) startServer() *servers.Server {
-	return servers.Start(f.T, servers.Installed, servers.Options{Config: []string{
-		"repl-diskless-sync no", fmt.Sprint("repl-backlog-ttl ", shortTTL.Seconds()+2),
-	}})
-}
+// fleetServer has a backlog that lasts a little longer than a quarantine, as an hour does in production.
+var fleetServer = servers.Options{Config: []string{
+	"repl-diskless-sync no", fmt.Sprint("repl-backlog-ttl ", shortTTL.Seconds()+2),
+}}
 
 // configure writes the services' settings with a list of nodes to config.json, and returns them.
 func (f *fleet) configure(nodes []*servers.Server) redlock.Config {
 	var uris []string
 	for _, s := range nodes {
 		uris = append(uris, s.URI())
+	}
+	if f.sentinels != nil {
+		uris[0] = "redis+sentinel://" + strings.Join(f.sentinels.Addrs(), ",") + "/locks?replicas=1"
 	}
 	text := fmt.Sprintf(`{"nodes": %q, "key_prefix": "lock:", "ttl": %q, "restart_guard": %q}`,
 		strings.Join(uris, ","), shortTTL, f.guard)
@@ -128,9 +145,20 @@ func (f *fleet) configure(nodes []*servers.Server) redlock.Config {
 
 // start deploys the services on n new nodes.
 func (f *fleet) start(n int) {
-	for range n {
-		f.nodes = append(f.nodes, f.startServer())
-	}
+	f.nodes = servers.StartN(f.T, servers.Installed, n, fleetServer)
+	f.startServices()
+}
+
+// startBehindSentinel deploys the services on a new master with two replicas, as the manual advises.
+func (f *fleet) startBehindSentinel() {
+	f.sentinels = servers.StartSentinels(f.T, servers.Installed, servers.SentinelOptions{
+		Masters: []string{"locks"}, Replicas: 2, Master: fleetServer,
+	})
+	f.nodes = []*servers.Server{f.sentinels.Groups[0].Master(f.T)}
+	f.startServices()
+}
+
+func (f *fleet) startServices() {
 	cfg := f.configure(f.nodes)
 	require.Eventually(f, func() error { // Admit refuses a new server that is slow to reply
 		p := f.bed.start("redlock admit --yes --config config.json")
@@ -146,26 +174,47 @@ func (f *fleet) start(n int) {
 	f.triggerJobs()
 }
 
-// addNode follows the three steps of the manual.
+// addNode follows the steps of the manual.
 func (f *fleet) addNode() {
-	added := f.startServer()
+	added := servers.Start(f.T, servers.Installed, fleetServer)
 	if !f.skipsCopying {
-		added.CopyFrom(f.T, f.nodes[0])
+		f.copyTo(added)
 	}
 	f.triggerJobs() // a run whose mark the copy lacks
 	nodes := append(slices.Clone(f.nodes), added)
 	if !f.skipsWaiting {
 		f.configure(nodes)
 		doctor := f.bed.start("redlock doctor --config config.json")
-		doctor.expect("quarantined until")
+		if !f.copiesMaster { // the test's Sentinels are so quick that doctor may find a replica
+			doctor.expect("quarantined until")
+		}
 		doctor.status() // which is a failure if the list needs the new node
 		time.Sleep(f.guard)
+	}
+	if f.copiesMaster {
+		awaitInfo(f.T, added.Client, "role:slave")
 	}
 	f.deploy(nodes)
 	if f.failed.Err() == nil {
 		awaitInfo(f.T, added.Client, "repl_backlog_active:0") // which must not start another quarantine
 		f.triggerJobs()
 	}
+}
+
+// copyTo copies the first node. Any Sentinels have the time to see the copy.
+func (f *fleet) copyTo(added *servers.Server) {
+	if f.sentinels == nil {
+		added.CopyFrom(f.T, f.nodes[0])
+		return
+	}
+	group := f.sentinels.Groups[0]
+	source := group.Servers[1] // a replica
+	if f.copiesMaster {
+		source = f.nodes[0]
+	}
+	added.Follow(f.T, source)
+	group.AwaitRefresh(f.T)
+	added.Promote(f.T)
 }
 
 // deploy replaces one service after the other, and then waits for the longest TTL.

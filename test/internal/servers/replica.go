@@ -29,16 +29,25 @@ func (s *Server) StartReplica(t testing.TB, port int, options Options) *Server {
 // CopyFrom makes s a replica of source until it has all its data, and then promotes it.
 func (s *Server) CopyFrom(t testing.TB, source *Server) {
 	t.Helper()
+	s.Follow(t, source)
+	s.Promote(t)
+}
+
+// Follow makes s a replica of source, and returns when it has all its data.
+func (s *Server) Follow(t testing.TB, source *Server) {
+	t.Helper()
 	s.must(t, func(ctx context.Context) error {
 		if err := s.Client.Do(ctx, "REPLICAOF", loopback.Host, source.Port).Err(); err != nil {
 			return err
 		}
-		err := await(ctx, func(ctx context.Context) error { return infoHas(ctx, s, "replication", "master_link_status:up") })
-		if err != nil {
-			return err
-		}
-		return s.Client.Do(ctx, "REPLICAOF", "NO", "ONE").Err()
+		return await(ctx, func(ctx context.Context) error { return infoHas(ctx, s, "replication", "master_link_status:up") })
 	})
+}
+
+// Promote makes s a master.
+func (s *Server) Promote(t testing.TB) {
+	t.Helper()
+	s.must(t, func(ctx context.Context) error { return s.Client.Do(ctx, "REPLICAOF", "NO", "ONE").Err() })
 }
 
 // FreeBacklog makes a master without replicas free its replication backlog, as it does after repl-backlog-ttl.

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
@@ -26,8 +28,11 @@ const (
 // demand.
 type SentinelOptions struct {
 	// Masters are the names under which Sentinel knows the masters, each a server
-	// with one replica. Defaults to one, "leader".
+	// with replicas. Defaults to one, "leader".
 	Masters []string
+
+	// Replicas is the number of replicas of each master. Defaults to one.
+	Replicas int
 
 	// Master is how the masters and their replicas are run.
 	Master Options
@@ -138,6 +143,28 @@ func (g *Group) AwaitFailover(t testing.TB, old *Server) {
 	g.setDownAfter(t, downAfter)
 	g.await(t, old, func(context.Context) error { return nil })
 	g.setDownAfter(t, neverDown)
+}
+
+// AwaitRefresh returns when each Sentinel has read the master's list of replicas since the call.
+func (g *Group) AwaitRefresh(t testing.TB) {
+	t.Helper()
+	start := time.Now()
+	for _, sentinel := range g.sentinels.Servers {
+		sentinel.must(t, func(ctx context.Context) error {
+			return await(ctx, func(ctx context.Context) error {
+				elapsed := time.Since(start)
+				master := redis.NewMapStringStringCmd(ctx, "SENTINEL", "MASTER", g.Name)
+				if err := sentinel.Client.Process(ctx, master); err != nil {
+					return err
+				}
+				age, err := time.ParseDuration(master.Val()["info-refresh"] + "ms")
+				if err == nil && age > elapsed/2 { // a reply may have been on its way at the start
+					err = fmt.Errorf("its INFO of the master is %v old", age)
+				}
+				return err
+			})
+		})
+	}
 }
 
 func (g *Group) setDownAfter(t testing.TB, d time.Duration) {

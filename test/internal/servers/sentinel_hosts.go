@@ -18,7 +18,7 @@ func (s *Sentinels) replicas() int {
 	if s.options.Hosts {
 		return hosts - 1
 	}
-	return 1
+	return max(s.options.Replicas, 1)
 }
 
 // onHost adds the users of all hosts, and sets each of the given settings to this host's.
