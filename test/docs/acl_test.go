@@ -322,8 +322,7 @@ func TestACL_NoScripts(t *testing.T) {
 // that has kept the old one fails only when it reconnects.
 func TestACL_ChangePassword(t *testing.T) {
 	t.Parallel()
-	isOther := func(span string) bool { return !strings.HasPrefix(span, "ACL SETUSER ") }
-	steps := slices.DeleteFunc(pages.Spans(section(t, "docs/deployment.md", "Changing a password").Prose()), isOther)
+	steps := passwordCommands(t, "ACL SETUSER ")
 	require.Equal(t, "commands in the steps", len(steps), 2)
 	server := servers.Start(t, servers.Default, servers.Options{})
 	require.NoError(t, runCommand(t, server, pages.Blocks(t, root, "acl")[0].Text).Err())
@@ -347,4 +346,15 @@ func TestACL_ChangePassword(t *testing.T) {
 		return nil
 	})
 	requirelock.ConfigError(t, err, "nodes[0].password")
+}
+
+// passwordCommands returns the commands for changing a password that start with prefix.
+func passwordCommands(t *testing.T, prefix string) []string {
+	t.Helper()
+	isOther := func(span string) bool { return !strings.HasPrefix(span, prefix) }
+	commands := slices.DeleteFunc(pages.Spans(section(t, "docs/deployment.md", "Changing a password").Prose()), isOther)
+	if len(commands) == 0 {
+		t.Fatalf("the steps have no command %q", prefix)
+	}
+	return commands
 }

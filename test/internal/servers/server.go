@@ -169,6 +169,13 @@ func (s *Server) URI() string {
 	return u.String()
 }
 
+// UsePassword makes Client and URI use another password, which the test has given to the server.
+func (s *Server) UsePassword(password string) {
+	_ = s.Client.Close()
+	s.options.Password = password
+	s.Client = s.options.client(s.Addr)
+}
+
 // Version is what the server says that it is, such as "Redis 7.0.15".
 func (s *Server) Version(ctx context.Context) string {
 	info, err := s.Client.Info(ctx, "server").Result()
