@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
 // wireGolden records everything that the library sends to a node.
@@ -36,18 +38,24 @@ func TestWire_Commands(t *testing.T) {
 }
 
 // A change of the golden file affects every program that shares the nodes. It is therefore a new wire
-// version, which docs/wire.md and docs/upgrading.md must name.
+// version, which docs/wire.md must name. Until a release has it, so must a step in the changelog.
 func TestWire_Version(t *testing.T) {
 	t.Parallel()
-	digest := sha1.Sum([]byte(readFile(t, wireGolden)))
-	current := fmt.Sprintf("%x", digest[:4])
+	var released string
+	for _, r := range versions.Releases {
+		released = wireVersion(versions.ReadFile(t, r.Commit, wireGolden))
+		require.Equal(t, "the wire version of "+r.Commit, released, r.Wire)
+	}
+	current := wireVersion(readFile(t, wireGolden))
 	if !strings.Contains(strings.Join(strings.Fields(readFile(t, "docs/wire.md")), " "), "is now `"+current+"`") {
 		t.Errorf("docs/wire.md does not say that the wire version is now %s", current)
 	}
-	released := []string{"ef5edb9c", "65fab3e2", "1e6f51fe", "2678721f", "e033e088", "54e05cac", "c64c2145"}
-	for _, version := range append(released, current) {
-		if !strings.Contains(readFile(t, "docs/upgrading.md"), "| `"+version+"` |") {
-			t.Errorf("docs/upgrading.md lacks the wire version %s; also give the upgrade order there", version)
-		}
+	if current != released && !strings.Contains(readFile(t, "CHANGELOG.md"), "`"+current+"`") {
+		t.Errorf("CHANGELOG.md has no step that names the wire version %s and gives the order of the upgrade", current)
 	}
+}
+
+func wireVersion(golden string) string {
+	digest := sha1.Sum([]byte(golden))
+	return fmt.Sprintf("%x", digest[:4])
 }

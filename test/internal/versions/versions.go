@@ -31,20 +31,47 @@ const (
 	WithHolderNames  = "7a2605bca1b5ec8e71dd1d14fe388edb26698ddd" // the error for a taken lock names its holder
 )
 
-// released lists them in order.
-var released = []string{
-	BeforeFences, WithFences, WithRecipes, WithQueue, WithReaders, WithTurnstile, WithObserve, WithSafeRepair,
-	WithMinorityRule, WithEndedLocks, WithOwnCopies, WithLongMarks, WithHolderNames,
+// A Release is a commit, and the wire version that docs/wire.md defines.
+type Release struct{ Commit, Wire string }
+
+// Releases lists them in order.
+var Releases = []Release{
+	{BeforeFences, "ef5edb9c"},
+	{WithFences, "65fab3e2"},
+	{WithRecipes, "1e6f51fe"},
+	{WithQueue, "2678721f"},
+	{WithReaders, "e033e088"},
+	{WithTurnstile, "54e05cac"},
+	{WithObserve, "54e05cac"},
+	{WithSafeRepair, "c64c2145"},
+	{WithMinorityRule, "c64c2145"},
+	{WithEndedLocks, "c64c2145"},
+	{WithOwnCopies, "c64c2145"},
+	{WithLongMarks, "c64c2145"},
+	{WithHolderNames, "55a24b7a"},
 }
 
 // Current is the version of the working tree.
 const Current = "current"
 
 // Since returns a release and all later ones.
-func Since(version string) []string { return slices.Clone(released[slices.Index(released, version):]) }
+func Since(version string) (commits []string) {
+	first := slices.IndexFunc(Releases, func(r Release) bool { return r.Commit == version })
+	for _, r := range Releases[first:] {
+		commits = append(commits, r.Commit)
+	}
+	return commits
+}
 
 // Previous returns the latest release.
-func Previous() string { return released[len(released)-1] }
+func Previous() string { return Releases[len(Releases)-1].Commit }
+
+// ReadFile returns a file of the repository as a commit has it.
+func ReadFile(tb testing.TB, commit, path string) string {
+	tb.Helper()
+	RequireHistory(tb)
+	return run(tb, ".", "git", "show", commit+":"+path) + "\n"
+}
 
 // RequireHistory requires that the checkout has the earlier commits.
 func RequireHistory(tb testing.TB) {
