@@ -1,13 +1,19 @@
 package docs_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // Each connection of aioredlock, written as JSON, is the node that the migration guide gives for it.
@@ -36,15 +42,45 @@ func describeNode(t *testing.T, text string) string {
 	return fmt.Sprint(n, n.Username, n.Password, n.TLS)
 }
 
-// Each setting that the migration guide gives for one of aioredlock is valid in a configuration.
-func TestAioredlock_Settings(t *testing.T) {
+// The program in the migration guide works, and each form of a node has a vote: any two are enough.
+func TestAioredlock_Program(t *testing.T) {
 	t.Parallel()
-	for _, row := range pages.Rows(t, root, "aioredlock setting") {
-		for _, setting := range pages.Spans(row[1]) {
-			var cfg redlock.Config
-			if err := json.Unmarshal([]byte("{"+setting+"}"), &cfg); err != nil {
-				t.Errorf("%s: %v", setting, err)
-			}
+	three := servers.StartN(t, servers.Default, 3, servers.Options{})
+	program := buildBlock(t, section(t, "docs/migrating.md", "From aioredlock").Blocks()[0].Text,
+		`"10.0.0.1", 6379`, fmt.Sprintf("%q, %d", loopback.Host, three[0].Port),
+		`"10.0.0.2", "port": 6379`, fmt.Sprintf(`%q, "port": %d`, loopback.Host, three[1].Port),
+		"10.0.0.3:6379", three[2].Addr,
+	)
+	requireWithoutEach(t, three, program, `^locked: true valid: true\n$`)
+}
+
+// With the options that the migration guide gives for a lock_timeout, Do ends its lock at that time. Without
+// WithMaxHold, it does not.
+func TestAioredlock_LockTimeout(t *testing.T) {
+	t.Parallel()
+	const ttl = 10 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		m := newBench(t).manager()
+		work := func(context.Context, *redlock.Lock) error {
+			time.Sleep(ttl + rtt)
+			return nil
 		}
-	}
+		require.NoError(t, m.Do(t.Context(), key, work, redlock.WithTTL(ttl)))
+		err := m.Do(t.Context(), key, work, redlock.WithTTL(ttl), redlock.WithMaxHold(ttl))
+		require.ErrorIs(t, err, redlock.ErrExpired)
+	})
+}
+
+// A lock that has expired is invalid, and is not acquired again although its resource is free.
+func TestAioredlock_Expired(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := newBench(t).manager()
+		lock, err := m.Lock(t.Context(), key, redlock.WithTTL(time.Second))
+		require.NoError(t, err)
+		time.Sleep(2 * time.Second)
+		require.Equal(t, "Valid", lock.Valid(), false)
+		require.ErrorIs(t, m.Extend(t.Context(), lock, 0), redlock.ErrExpired, redlock.ErrNotHeld)
+		require.ErrorIs(t, m.Unlock(t.Context(), lock), redlock.ErrExpired, redlock.ErrNotHeld)
+	})
 }

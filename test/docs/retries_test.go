@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -128,6 +130,31 @@ func redsyncMappings() []mapping {
 	}
 }
 
+// viaAioredlock stands in for the Python library, which also makes n attempts with uniformly random delays.
+func viaAioredlock(n int, lo, hi time.Duration) peer {
+	return viaRedsync(redsync.WithTries(n), redsync.WithRetryDelayFunc(func(int) time.Duration {
+		return lo + rand.N(hi-lo)
+	}))
+}
+
+func aioredlockMappings() []mapping {
+	const n, lo, hi = 10, 20 * ms, 60 * ms
+	pause := always(200 * time.Millisecond)
+	count := func(n int, hold time.Duration) mapping {
+		wait := time.Duration(n) * 300 * time.Millisecond
+		return mapping{fmt.Sprint("retry_count=", n), viaAioredlock(n, 100*ms, 300*ms), wait, pause, hold}
+	}
+	return []mapping{
+		{"aioredlock's defaults", viaAioredlock(3, 100*ms, 300*ms), 900 * time.Millisecond, pause, 70 * ms},
+		count(30, 350*ms),
+		{"retry_delay_max", viaAioredlock(n, lo, hi), time.Duration(n) * (hi + rtt), always((lo + hi) / 2), 25 * ms},
+	}
+}
+
+func allMappings() []mapping {
+	return slices.Concat(redsyncMappings(), aioredlockMappings(), redislockMappings())
+}
+
 func redislockMappings() []mapping {
 	const ttl, lo, hi = time.Second, 16 * ms, 128 * ms
 	type strategy struct {
@@ -243,7 +270,7 @@ func forEachMapping(t *testing.T, mappings []mapping, test func(*testing.T, mapp
 // share a manager or not.
 func TestRetries_Contention(t *testing.T) {
 	t.Parallel()
-	forEachMapping(t, append(redsyncMappings(), redislockMappings()...), func(t *testing.T, c mapping) {
+	forEachMapping(t, allMappings(), func(t *testing.T, c mapping) {
 		b := newBench(t)
 		m := b.manager()
 		peer := func() lockFunc { return c.peer(b.client) }
@@ -262,7 +289,7 @@ func TestRetries_Contention(t *testing.T) {
 // A migrated call waits for a holder at least as long as the peer does, and then returns ErrTaken.
 func TestRetries_Patience(t *testing.T) {
 	t.Parallel()
-	forEachMapping(t, append(redsyncMappings(), redislockMappings()...), func(t *testing.T, c mapping) {
+	forEachMapping(t, allMappings(), func(t *testing.T, c mapping) {
 		b := newBench(t)
 		before, _ := b.patience(c.peer(b.client))
 		after, err := b.patience(c.via(b.manager()))
@@ -278,7 +305,7 @@ func TestRetries_Patience(t *testing.T) {
 // released just in time for the peer's last attempt.
 func TestRetries_Rollout(t *testing.T) {
 	t.Parallel()
-	forEachMapping(t, append(redsyncMappings(), redislockMappings()...), func(t *testing.T, c mapping) {
+	forEachMapping(t, allMappings(), func(t *testing.T, c mapping) {
 		b := newBench(t)
 		var lastCommand atomic.Pointer[time.Time]
 		b.node.OnCommand(func(fakeredis.Command) fakeredis.Action {
@@ -315,7 +342,7 @@ func TestRetries_Page(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("retries_test.go")
 	require.NoError(t, err)
-	for _, head := range []string{"redsync retries", "redislock retries"} {
+	for _, head := range []string{"redsync retries", "aioredlock retries", "redislock retries"} {
 		for _, row := range pages.Rows(t, root, head) {
 			for _, span := range pages.Spans(row[1] + row[2]) {
 				if !strings.Contains(string(source), span) {
