@@ -15,7 +15,8 @@ end
 --
 -- A master that has had no replica for repl-backlog-ttl sets master_replid2 to zeros, and loses
 -- nothing. It keeps its incarnation, because a promotion never sets zeros. A promotion can
--- therefore go unnoticed only if no script looks for a whole repl-backlog-ttl after it.
+-- therefore go unnoticed if no script looks for a whole repl-backlog-ttl after it. It can also go
+-- unnoticed if the server had no backlog, and a replica connects before the next script looks.
 local function admission(hash, prefix)
   local replication = redis.call('INFO', 'replication')
   local replid = info_field(replication, 'master_replid:')
