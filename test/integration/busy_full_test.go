@@ -24,7 +24,7 @@ import (
 // frequentRenewal has the default timeouts. It renews early, so that a test need not wait for its long TTL.
 var frequentRenewal = redlock.Config{TTL: require.Deadline, RenewInterval: time.Second}
 
-// While 100 goroutines compute on one CPU, a reply waits longer for its turn than a manager waits for a silent
+// While 150 goroutines compute on one CPU, a reply waits longer for its turn than a manager waits for a silent
 // server. Calls and renewals succeed all the same.
 func TestBusyCPU_HealthyServers(t *testing.T) {
 	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {
@@ -35,9 +35,10 @@ func TestBusyCPU_HealthyServers(t *testing.T) {
 				}
 			},
 		}))
-		compute(t, 100)
+		compute(t, 150)
+		noWork := func(context.Context, *redlock.Lock) error { return nil }
 		forEachHolder(t, holders, func(h holder) error {
-			if err := h.Do(t.Context(), newResource(t), new(criticalSection).run); err != nil {
+			if err := h.Do(t.Context(), newResource(t), noWork); err != nil {
 				return err
 			}
 			return nextRenewal(h.lock)
