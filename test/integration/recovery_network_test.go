@@ -81,8 +81,14 @@ type meter struct {
 	mu sync.Mutex
 
 	inUse map[*meteredConn]string // the commands whose replies the manager awaits; guarded by mu
-	peak  []string                // the most of them for one server; guarded by mu
+	peak  usage                   // the most of each kind for one server; guarded by mu
 }
+
+// A usage has the first command of each request that occupies a connection to one server.
+type usage struct{ pipelines, probes []string }
+
+// probeCommands begin the requests that check a server or a connection, including those of a handshake.
+var probeCommands = []string{"PING", "INFO", "SCRIPT", "EXISTS", "PEXPIRE"}
 
 func (n *network) newMeter() *meter {
 	return &meter{network: n, inUse: map[*meteredConn]string{}}
@@ -110,14 +116,21 @@ func (m *meter) occupy(c *meteredConn, command string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.inUse[c] = command
-	var commands []string
+	var now usage
 	for other, command := range m.inUse {
-		if other.server == c.server {
-			commands = append(commands, command)
+		switch {
+		case other.server != c.server:
+		case slices.Contains(probeCommands, command):
+			now.probes = append(now.probes, command)
+		default:
+			now.pipelines = append(now.pipelines, command)
 		}
 	}
-	if len(commands) > len(m.peak) {
-		m.peak = commands
+	if len(now.pipelines) > len(m.peak.pipelines) {
+		m.peak.pipelines = now.pipelines
+	}
+	if len(now.probes) > len(m.peak.probes) {
+		m.peak.probes = now.probes
 	}
 }
 
@@ -127,8 +140,8 @@ func (m *meter) vacate(c *meteredConn) {
 	delete(m.inUse, c)
 }
 
-// peakInUse returns a command for each connection to one server, at the time when the manager occupied the most.
-func (m *meter) peakInUse() []string {
+// peakInUse returns the most pipelines and the most probes that the manager has had on one server.
+func (m *meter) peakInUse() usage {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.peak

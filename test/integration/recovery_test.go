@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -237,27 +239,21 @@ func (s *scenario) checkReads(ctx context.Context) {
 	readers.Wait()
 }
 
-// checkInUse checks the commands for which a manager has occupied connections of the application's
-// client on one server at the same time: at most four pipelines and one probe. On a slow machine, a
-// probe can outlive its deadline and overlap with the next one, but not with a third.
-// If a cluster redirects commands, the four pipelines for their former master can arrive too.
-func checkInUse(t *testing.T, commands []string, redirects bool) {
+// checkInUse checks how many connections of the application's client a manager has occupied on one
+// server at the same time.
+func checkInUse(t *testing.T, peak usage, redirects bool) {
 	t.Helper()
-	probes := 0
-	for _, command := range commands {
-		if slices.Contains([]string{"PING", "EXISTS", "PEXPIRE"}, command) {
-			probes++
-		}
-	}
-	limit := 5
-	if probes >= 2 {
-		limit++
-	}
+	maxPipelines := 4 + 1 // one more may start if four have stalled
 	if redirects {
-		limit += 4
+		maxPipelines += 4 // those for the former master can arrive too
 	}
-	if len(commands) > limit {
-		t.Errorf("%d connections were in use, for %q; want at most %d", len(commands), commands, limit)
+	if n := len(peak.pipelines); n > maxPipelines {
+		t.Errorf("%d connections had pipelines, for %q; want at most %d", n, peak.pipelines, maxPipelines)
+	}
+	// After a failure, the manager may probe all idle connections at once, and the server on two others.
+	const maxProbes = redis.DefaultPipelinePoolSize + 2
+	if n := len(peak.probes); n > maxProbes {
+		t.Errorf("%d connections had probes, for %q; want at most %d", n, peak.probes, maxProbes)
 	}
 }
 
