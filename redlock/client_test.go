@@ -138,7 +138,7 @@ func (*limiter) ReportResult(error) {}
 // A client's node votes again after an outage, and keeps no key of a failed attempt.
 func TestClient_ServerReturns(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, func(t *testing.T, r *rig) {
+	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].Kill()
 		r.nodes[1].Pause()
@@ -184,7 +184,7 @@ func TestClient_DialerHangs(t *testing.T) {
 // A server that has restarted as a replica does not vote through a client.
 func TestClient_Replica(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, func(t *testing.T, r *rig) {
+	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.connect()
 		r.nodes[0].Kill()
 		r.nodes[0].SetRole("slave")
@@ -411,7 +411,7 @@ func TestClient_PoolChangesServer(t *testing.T) {
 // The library names the client's own protocol in HELLO, because some servers otherwise switch to RESP2.
 func TestClient_HelloKeepsProtocol(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, func(t *testing.T, r *rig) {
+	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "a")
 		for _, c := range r.nodes[0].Commands() {
 			if c.Name == "HELLO" && (len(c.Args) == 0 || c.Args[0] != "2") {
@@ -439,7 +439,7 @@ func TestClient_NoReadTimeout(t *testing.T) {
 // A release waits for its delayed acquire, although the pool has other connections.
 func TestClient_KeyOrder(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, func(_ *testing.T, r *rig) {
+	onClients(t, 3, redlock.Config{}, func(_ *testing.T, r *rig) {
 		r.connect()
 		var delayed atomic.Bool
 		r.nodes[2].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {

@@ -186,7 +186,7 @@ func TestClose_NoDeadline(t *testing.T) {
 	} {
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithNoExpiry()}} {
 			t.Run(fmt.Sprintf("%s, no expiry %v", name, opts != nil), func(t *testing.T) {
-				onClients(t, 3, func(t *testing.T, r *rig) {
+				onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 					if name != "client closed" {
 						r.Manager = r.newManager(redlock.Config{})
 					}
@@ -457,7 +457,7 @@ func TestClose_CanceledContext(t *testing.T) {
 // Close reports a key that an Unlock without a reply has left to expire.
 func TestClose_RetiredKey(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, func(t *testing.T, r *rig) {
+	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", permanentJob...)
 		firstScript(r.nodes[0], fakeredis.Action{DropReply: true})
 		_ = lock.Unlock(t.Context())

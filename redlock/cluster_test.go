@@ -13,7 +13,7 @@ import (
 func TestCluster_OneVote(t *testing.T) {
 	t.Parallel()
 	const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$8\r\n10.0.0.1\r\n:6379\r\n$2\r\nid\r\n"
-	onClients(t, 2, func(t *testing.T, r *rig) {
+	onClients(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
 		for _, n := range r.nodes {
 			n.SetMode("cluster")
 			n.OnCommand(when("CLUSTER", fakeredis.Action{Reply: slots}))

@@ -41,7 +41,9 @@ type Config struct {
 	// whole milliseconds. The default is 10s.
 	TTL time.Duration
 
-	// NodeTimeout, if set, limits the wait for a node's reply, including any time spent connecting.
+	// NodeTimeout, if set, limits a call's wait for a node's reply, including any time spent connecting.
+	// It limits an automatic renewal only once a majority has replied, or while Extend or ExtendBy
+	// waits for that renewal. Otherwise a late reply still renews a lock that is valid.
 	//
 	// By default, a call waits for a majority for half the lock's TTL, at most 2s, and then for the
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no

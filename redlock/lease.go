@@ -171,6 +171,13 @@ func (ls *lease) tryBegin(a activity) (busy <-chan struct{}) {
 	return ls.activityEnded
 }
 
+// hasWaiter reports whether tryBegin has told someone to wait since an activity last ended.
+func (ls *lease) hasWaiter() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.activityEnded != nil
+}
+
 // finish ends an activity that tryBegin has started.
 func (ls *lease) finish(a activity) {
 	ls.mu.Lock()

@@ -267,7 +267,7 @@ func TestNoExpiry_LongOutage(t *testing.T) {
 // A lock without expiry also works through go-redis clients.
 func TestNoExpiry_Client(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, func(t *testing.T, r *rig) {
+	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
 		faketime.Advance(time.Minute)
 		each(r.nodes, func(node *fakeredis.Node) {

@@ -100,14 +100,25 @@ func (m *Manager) renew(l *Lock) {
 }
 
 // checkRenewal times out a renewal that the silent nodes would decide, so that the lock can be repaired.
-// By default it waits for anything else as long as the connections live: a late reply is still useful,
-// and a retry would only queue behind it.
+// A NodeTimeout protects callers, so it also ends a renewal for which a call waits. Any other renewal waits as
+// long as its connections live: a late reply is still useful, and a retry would only queue behind it.
 func (m *Manager) checkRenewal(l *Lock, r *vote.Round) {
-	mayRepair := r.Tally().MajorityReplied() && isIntact(l) && !m.quorum.Any((*node.Node).Answering)
-	if m.cfg.NodeTimeout > 0 || mayRepair {
+	replied := r.Tally().MajorityReplied()
+	mayRepair := replied && isIntact(l) && !m.quorum.Any((*node.Node).Answering)
+	timeoutApplies := m.cfg.NodeTimeout > 0 && (replied || l.lease.hasWaiter())
+	if timeoutApplies || mayRepair {
 		r.TimeOut(time.Since(r.Start).Round(time.Millisecond))
-	} else {
-		m.scheduleIn(l, m.cfg.timeouts(l.lease.ttl).Straggler)
+	} else { // checks of many locks at the pace of a short NodeTimeout would occupy a CPU
+		m.scheduleIn(l, vote.TimeoutsFor(l.lease.ttl, 0).Straggler)
+	}
+}
+
+// checkOverdueRenewal spares a call the wait for the next check of a renewal that has outlasted the NodeTimeout.
+func (m *Manager) checkOverdueRenewal(l *Lock) {
+	r := l.lease.renewalInFlight()
+	overdue := r != nil && m.cfg.NodeTimeout > 0 && time.Since(r.Start) >= m.cfg.NodeTimeout
+	if overdue {
+		m.checkRenewal(l, r)
 	}
 }
 

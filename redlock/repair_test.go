@@ -93,7 +93,7 @@ func TestRepair_BareMajority(t *testing.T) {
 // A manager sends nothing through the application's clients while it has no lock to repair.
 func TestRepair_IdleClient(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, func(t *testing.T, r *rig) {
+	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
 		r.mustLock(r.Manager, "plain", redlock.WithTTL(time.Hour))
 		renewed := r.mustLock(r.Manager, "renewed", redlock.WithAutoRenew())
 		faketime.Advance(time.Minute)

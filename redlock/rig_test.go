@@ -88,21 +88,26 @@ func forEachCase[Case any](
 // onBothTransports runs f with the library's own connections to n nodes, and with go-redis clients.
 func onBothTransports(t *testing.T, n int, f func(t *testing.T, r *rig)) {
 	t.Helper()
+	onBothTransportsWith(t, n, redlock.Config{}, f)
+}
+
+// onBothTransportsWith is like onBothTransports, with other settings than the defaults.
+func onBothTransportsWith(t *testing.T, n int, cfg redlock.Config, f func(t *testing.T, r *rig)) {
+	t.Helper()
 	t.Run("address", func(t *testing.T) {
 		t.Parallel()
-		bubble(t, n, redlock.Config{}, f)
+		bubble(t, n, cfg, f)
 	})
 	t.Run("client", func(t *testing.T) {
 		t.Parallel()
-		onClients(t, n, f)
+		onClients(t, n, cfg, f)
 	})
 }
 
 // onClients runs f with a manager that reaches n nodes through go-redis clients.
-func onClients(t *testing.T, n int, f func(t *testing.T, r *rig)) {
+func onClients(t *testing.T, n int, cfg redlock.Config, f func(t *testing.T, r *rig)) {
 	t.Helper()
 	bubble(t, n, redlock.Config{}, func(t *testing.T, r *rig) {
-		var cfg redlock.Config
 		for i := range n {
 			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i)})))
 		}

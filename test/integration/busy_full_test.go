@@ -57,6 +57,17 @@ func workWhileComputing(t *testing.T, kinds nodesByKind, n int) {
 	})
 }
 
+// While four goroutines compute on one CPU, replies wait longer than a short NodeTimeout, and still renew a lock.
+func TestBusyCPU_NodeTimeout(t *testing.T) {
+	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {
+		cfg := frequentRenewal
+		cfg.NodeTimeout = 50 * time.Millisecond
+		holders := addrs.kinds(t, new(lossyNetwork)).hold(t, cfg)
+		compute(t, 4)
+		forEachHolder(t, holders, func(h holder) error { return nextRenewal(h.lock) })
+	})
+}
+
 // While a few goroutines compute, a manager still replaces a dead connection before its lock expires.
 func TestBusyCPU_DeadConnection(t *testing.T) {
 	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {

@@ -1,0 +1,182 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+const (
+	specTimeout   = 50 * time.Millisecond // the longest that the Redlock specification suggests
+	slowRoundTrip = 80 * time.Millisecond
+)
+
+var withSpecTimeout = redlock.Config{NodeTimeout: specTimeout}
+
+// onRenewedLock runs f with a renewed lock under specTimeout, on one node and on three, and on both transports.
+func onRenewedLock(t *testing.T, f func(t *testing.T, r *rig, lock *redlock.Lock)) {
+	t.Helper()
+	for _, n := range []int{1, 3} {
+		t.Run(fmt.Sprint(n, " nodes"), func(t *testing.T) {
+			onBothTransportsWith(t, n, withSpecTimeout, func(t *testing.T, r *rig) {
+				f(t, r, r.mustLock(r.Manager, "a", redlock.WithAutoRenew()))
+			})
+		})
+	}
+}
+
+// delayRenewal makes the nodes answer each command for "a" after d, and returns when the next renewal is sent.
+func delayRenewal(r *rig, d time.Duration) {
+	r.t.Helper()
+	sent, noteSent := context.WithCancel(r.t.Context())
+	defer noteSent()
+	each(r.nodes, func(n *fakeredis.Node) {
+		n.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			if slices.Contains(c.Args, "a") {
+				noteSent()
+				a.Delay = d
+			}
+			return a
+		})
+	})
+	require.Receive(r.t, "a renewal", sent.Done())
+}
+
+// Replies that outlast NodeTimeout fail calls, and still renew a lock.
+func TestRenew_SlowReplies(t *testing.T) {
+	t.Parallel()
+	onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+		r.setRoundTrip(slowRoundTrip)
+		for range 30 {
+			faketime.Advance(time.Second)
+			start := time.Now()
+			_, err := lock.IsHeld(t.Context())
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.Equal(t, "duration of IsHeld", time.Since(start), specTimeout)
+		}
+		require.NoError(t, lock.Err())
+	})
+}
+
+// A renewal waits for a slow node whose vote it needs because another node is down.
+func TestRenew_SlowDecidingNode(t *testing.T) {
+	t.Parallel()
+	onBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		r.nodes[0].Kill()
+		r.nodes[1].SetDelay(0, slowRoundTrip)
+		faketime.Advance(3 * lock.TTL())
+		require.NoError(t, lock.Err())
+	})
+}
+
+// The validity from a late reply counts from before the request.
+func TestRenew_LateReplyValidity(t *testing.T) {
+	t.Parallel()
+	onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+		validity := lock.Remaining()
+		delayRenewal(r, slowRoundTrip)
+		faketime.Advance(slowRoundTrip)
+		require.Equal(t, "Remaining", lock.Remaining(), validity-slowRoundTrip)
+	})
+}
+
+// A reply that arrives after the validity has ended does not revive a lock.
+func TestRenew_ReplyAfterExpiry(t *testing.T) {
+	t.Parallel()
+	onBothTransportsWith(t, 1, withSpecTimeout, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(900*time.Millisecond))
+		r.mustExtend(lock, time.Second) // the next renewal is due after about 400ms
+		until := lock.Until()
+		r.nodes[0].SetDelay(0, 700*time.Millisecond)
+		faketime.Advance(1200 * time.Millisecond)
+		r.requireKeys("a", 1) // the renewal has extended it
+		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
+		require.Equal(t, "Until", lock.Until(), until)
+	})
+}
+
+// A renewal on silent nodes delays only an extension, and only until it is NodeTimeout old.
+func TestRenew_WaitingCall(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		call  func(*redlock.Lock, context.Context) error
+		waits bool
+	}{
+		"Extend":   {func(l *redlock.Lock, ctx context.Context) error { return l.Extend(ctx, 0) }, true},
+		"ExtendBy": {func(l *redlock.Lock, ctx context.Context) error { return l.ExtendBy(ctx, time.Second) }, true},
+		"Unlock":   {(*redlock.Lock).Unlock, false},
+		"IsHeld": {func(l *redlock.Lock, ctx context.Context) error {
+			_, err := l.IsHeld(ctx)
+			return err
+		}, false},
+	} {
+		for _, age := range []time.Duration{10 * time.Millisecond, 60 * time.Millisecond} {
+			t.Run(fmt.Sprint(name, " after ", age), func(t *testing.T) {
+				onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+					delayRenewal(r, 5*time.Second)
+					faketime.Advance(age)
+					want := specTimeout
+					if c.waits {
+						want += max(specTimeout-age, 0)
+					}
+					start := time.Now()
+					require.ErrorIs(t, c.call(lock, t.Context()), redlock.ErrNoQuorum)
+					require.Equal(t, "elapsed time", time.Since(start), want)
+				})
+			})
+		}
+	}
+}
+
+// A lock expires on time while its renewal waits for silent nodes.
+func TestRenew_SilentNodes(t *testing.T) {
+	t.Parallel()
+	onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+		until := lock.Until()
+		each(r.nodes, (*fakeredis.Node).Pause)
+		requirelock.Ended(t, lock, redlock.ErrExpired)
+		require.Equal(t, "delay of Done after Until", time.Since(until), 0)
+	})
+}
+
+// A lock survives the silent loss of its connections with any NodeTimeout up to a tenth of its TTL.
+func TestRenew_DeadConnectionWithTimeout(t *testing.T) {
+	t.Parallel()
+	for _, timeout := range []time.Duration{specTimeout, time.Second} {
+		for _, n := range []int{1, 3} {
+			t.Run(fmt.Sprint(timeout, " on ", n), func(t *testing.T) {
+				onBothTransportsWith(t, n, redlock.Config{NodeTimeout: timeout}, func(t *testing.T, r *rig) {
+					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+					each(r.nodes, (*fakeredis.Node).DropConnections)
+					faketime.Advance(3 * lock.TTL())
+					requirelock.Held(t, lock)
+				})
+			})
+		}
+	}
+}
+
+// Once a majority has replied, a silent node delays a repair only for NodeTimeout.
+func TestRenew_RepairAfterTimeout(t *testing.T) {
+	t.Parallel()
+	onBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig) {
+		r.connect()
+		faketime.Advance(10 * time.Second) // a repair would wait for a node that has just connected
+		r.lockOnBareMajority(redlock.WithAutoRenew())
+		r.nodes[0].Pause()
+		delayRenewal(r, 0)
+		faketime.Advance(specTimeout - 1)
+		r.requireKeys("a", 2)
+		faketime.Advance(1)
+		r.requireKeys("a", 3)
+	})
+}
