@@ -96,6 +96,24 @@ func TestPipeline_DistantServer(t *testing.T) {
 	})
 }
 
+// A call does not wait for the WAIT of another, although the last release has found the master near.
+func TestPipeline_DistantReplica(t *testing.T) {
+	t.Parallel()
+	const replicaRoundTrip = 28 * time.Millisecond
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].SetReplicas(1, replicaRoundTrip)
+		node := redlock.Node{Client: r.newClient(redis.Options{}), Replicas: 1}
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: specTimeout})
+		r.mustUnlock(r.mustLock(m, "warm"))
+		first := r.lockAsync(m, "a")
+		faketime.Advance(callGap)
+		start := time.Now()
+		r.mustLock(m, "b")
+		require.Equal(t, "elapsed time", time.Since(start), replicaRoundTrip)
+		require.Receive(t, "the first lock", first)
+	})
+}
+
 // A pipeline that is stuck delays no call after its first millisecond, and an earlier one at most until the
 // next tick.
 func TestPipeline_Stuck(t *testing.T) {
