@@ -62,6 +62,7 @@ type Job struct {
 
 	// Period divides time into runs, as [time.Time.Truncate] does: days start at midnight UTC, and
 	// weeks on Monday. Run requires it. Jobs with one Name and different periods have separate runs.
+	// A period below 100µs is an error, because it probably lacks its unit.
 	Period time.Duration
 
 	// Retention is how long a run is remembered, from the end of its period or from the first use of
@@ -104,6 +105,9 @@ func (j Job) RunAt(
 		identity += "/" + j.Period.String()
 	}
 	return j.run(ctx, identity, fn, opts, func() (time.Duration, error) {
+		if err := checkUnit("Retention", j.Retention); err != nil && j.Period == 0 { // else the mark lasts for the period
+			return 0, err
+		}
 		if time.Until(start) > j.retention() {
 			return 0, invalid("scheduled", "%s is further ahead than the retention of %v",
 				start.Format(time.RFC3339), j.retention())
@@ -125,7 +129,9 @@ func (j Job) RunAt(
 func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
-	return j.run(ctx, key, fn, opts, func() (time.Duration, error) { return j.retention(), nil })
+	return j.run(ctx, key, fn, opts, func() (time.Duration, error) {
+		return j.retention(), checkUnit("Retention", j.Retention)
+	})
 }
 
 func (j Job) retention() time.Duration {
@@ -155,6 +161,9 @@ func (j Job) run(
 		return false, invalid("key", "must not be empty")
 	case fn == nil:
 		return false, errNilFunc
+	}
+	if err := checkUnit("Period", j.Period); err != nil {
+		return false, err
 	}
 	if _, err := markTTL(); err != nil {
 		return false, err

@@ -69,7 +69,7 @@ func (o Once) Run(
 	case fn == nil:
 		return false, errNilFunc
 	}
-	if err := checkExclusive(opts, "scheduled run"); err != nil {
+	if err := cmp.Or(checkUnit("Period", o.Period), checkExclusive(opts, "scheduled run")); err != nil {
 		return false, err
 	}
 	start := time.Now()

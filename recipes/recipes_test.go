@@ -123,3 +123,30 @@ func TestRecipes_Permits(t *testing.T) {
 		}, two), errJob)
 	})
 }
+
+// A period without its unit is refused, and so is such a retention unless a period keeps the mark.
+func TestRecipes_MissingUnit(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		ctx, m := t.Context(), n.manager()
+		periodic := recipes.Job{Manager: m, Name: "job", Period: 3600}
+		retained := recipes.Job{Manager: m, Name: "job", Retention: 3600}
+		for field, errs := range map[string][]error{
+			"Period": {
+				errOf(periodic.Run(ctx, fail)),
+				errOf(periodic.RunAt(ctx, time.Now(), fail)),
+				errOf(periodic.RunKey(ctx, "key", fail)),
+				errOf(every(3600, m).Do(ctx, fail)),
+			},
+			"Retention": {errOf(retained.RunAt(ctx, time.Now(), fail)), errOf(retained.RunKey(ctx, "key", fail))},
+		} {
+			for _, err := range errs {
+				requirelock.ConfigError(t, err, field, field+": missing unit; 3600 means")
+			}
+		}
+		n.wantKeys("")
+
+		retained.Period = time.Hour
+		require.ErrorIs(t, errOf(retained.Run(ctx, fail)), errJob)
+		wantStart(t, false)(retained.Run(ctx, fail))
+	})
+}

@@ -24,7 +24,10 @@ const (
 
 // Config configures a [Manager]. A zero field means its default.
 //
-// It can be decoded from JSON or YAML, with the field names in snake case (node_timeout) and
+// Each duration needs its unit, as in 30*time.Second. [New] rejects a TTL below 100µs, and logs a warning
+// for any other positive duration that is so short.
+//
+// A Config can be decoded from JSON or YAML, with the field names in snake case (node_timeout) and
 // durations as for [ParseDuration]. Printing or encoding it omits credentials.
 //
 // The Unmarshal methods of viper and koanf bypass that decoding. They reject URIs, silently drop settings such as
@@ -108,11 +111,8 @@ func (c Config) withDefaults() (Config, error) {
 		c.Owner = fmt.Sprintf("%.200s:%d", cmp.Or(host, "unknown"), os.Getpid())
 	}
 	check := validator{configError(err)}
-	places := c.places()
-	for _, field := range slices.Sorted(maps.Keys(places)) {
-		if d, ok := places[field].(*time.Duration); ok {
-			check.that(*d >= 0, field, "expected 0 (the default) or more, got %v", *d)
-		}
+	for _, d := range c.durations() {
+		check.that(d.value >= 0, d.field, "expected 0 (the default) or more, got %v", d.value)
 	}
 	check.that(c.Attempts >= 0, "attempts", "expected 0 (no limit) or more, got %d", c.Attempts)
 	check.that(c.DriftFactor >= 0 && c.DriftFactor < 1, "drift_factor",
@@ -167,6 +167,14 @@ func checkNotReserved(field, key string) error {
 	return nil
 }
 
+// checkUnit rejects a duration that was probably written without its unit.
+func checkUnit(field string, d time.Duration) error {
+	if err := settings.CheckUnit(d); err != nil {
+		return configErrorf(field, "%v", err)
+	}
+	return nil
+}
+
 func (c *Config) maxTTL() time.Duration { return cmp.Or(c.RestartGuard, node.MaxTTL) }
 
 // usableTTL rounds ttl up to whole milliseconds, and rejects one that is too long or leaves no validity.
@@ -181,6 +189,9 @@ func (c *Config) usableTTL(ttl time.Duration) (time.Duration, error) {
 func (c *Config) usableUnguardedTTL(ttl time.Duration) (time.Duration, error) {
 	if ttl > node.MaxTTL {
 		return 0, configErrorf("ttl", "expected %v at most, got %v", node.MaxTTL, ttl)
+	}
+	if err := checkUnit("ttl", ttl); err != nil {
+		return 0, err
 	}
 	ttl = wholeMilliseconds(ttl)
 	if c.validity(ttl) <= 0 {
@@ -221,6 +232,26 @@ func (c *Config) places() map[string]any {
 		"renew_interval":  &c.RenewInterval,
 		"restart_guard":   &c.RestartGuard,
 	}
+}
+
+// A durationSetting is a duration with its name in a file.
+type durationSetting struct {
+	field string
+	value time.Duration
+}
+
+// durations returns the durations of c and of its nodes, in a fixed order.
+func (c *Config) durations() (all []durationSetting) {
+	places := c.places()
+	for _, field := range slices.Sorted(maps.Keys(places)) {
+		if d, ok := places[field].(*time.Duration); ok {
+			all = append(all, durationSetting{field, *d})
+		}
+	}
+	for i, n := range c.Nodes {
+		all = append(all, durationSetting{settings.AtIndex("nodes", i) + ".timeout", n.ConnectTimeout})
+	}
+	return all
 }
 
 // ParseDuration parses a duration as it is written in files, URIs and the flags of

@@ -2,12 +2,15 @@ package redlock_test
 
 import (
 	"fmt"
+	"log/slog"
 	"math"
 	"net/url"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -94,5 +97,57 @@ func TestParseNodes_TimeoutWithoutUnit(t *testing.T) {
 		node, err := redlock.ParseNode("redis://h?" + query)
 		require.NoError(t, err)
 		require.Equal(t, query, node.ConnectTimeout, want)
+	}
+}
+
+// A TTL or a limit without its unit is refused before anything is sent, with the number as it was given.
+func TestDuration_MissingUnit(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		before := r.commandCount()
+		for _, d := range []time.Duration{1, 30, 86400, 99999} {
+			cause := fmt.Sprintf("missing unit; %d means", d)
+			_, err := redlock.New(redlock.Config{TTL: d})
+			requirelock.ConfigError(t, err, "ttl", cause)
+			requirelock.ConfigError(t, lock.Extend(t.Context(), d), "ttl", cause)
+			for field, opt := range map[string]redlock.LockOption{
+				"ttl": redlock.WithTTL(d), "WithMaxHold": redlock.WithMaxHold(d),
+			} {
+				requirelock.ConfigError(t, r.Do(t.Context(), "b", noWork, opt), field, cause)
+				_, err = r.Resume(t.Context(), "b", "token", opt)
+				requirelock.ConfigError(t, err, field, cause)
+			}
+		}
+		require.Equal(t, "commands", r.commandCount(), before)
+	})
+}
+
+// The durations that callers compute may be as short as they like.
+func TestDuration_Computed(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock, err := r.Lock(t.Context(), "a", redlock.WithWait(30))
+		require.NoError(t, err)
+		require.NoError(t, lock.ExtendBy(t.Context(), 30))
+	})
+}
+
+// New accepts the other settings without their unit, and warns about each.
+func TestNew_MissingUnit(t *testing.T) {
+	t.Parallel()
+	for d, warns := range map[time.Duration]bool{0: false, 3: true, 86400: true, 100 * time.Microsecond: false} {
+		var log strings.Builder
+		_, err := redlock.New(redlock.Config{
+			Nodes:       []redlock.Node{{Host: "a", ConnectTimeout: d}},
+			NodeTimeout: d, RetryDelayMin: d, RetryDelayMax: d, Margin: d, RenewInterval: d,
+		}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		require.NoError(t, err)
+		for _, setting := range []string{
+			"nodes[0].timeout", "node_timeout", "retry_delay_min", "retry_delay_max", "margin", "renew_interval",
+		} {
+			warning := fmt.Sprintf(`%d*time.Second" setting=%s`, d, setting)
+			require.Equal(t, "the log has "+warning, strings.Contains(log.String(), warning), warns)
+		}
 	}
 }

@@ -273,6 +273,7 @@ var argumentErrors = []errorCase{
 	{"the resource redlock:{report}", ofTry("redlock:{report}")},
 	{"a nil option", ofTry("report", redlock.WithTTL(time.Second), nil)},
 	{"WithTTL(-1s)", ofTry("report", redlock.WithTTL(-time.Second))},
+	{"WithTTL(30)", ofTry("report", redlock.WithTTL(30))},
 	{"WithTTL(2ms)", ofTry("report", redlock.WithTTL(2*time.Millisecond))},
 	{"WithTTL of 292 years", ofTry("report", redlock.WithTTL(math.MaxInt64))},
 	{"WithTTL and WithNoExpiry", ofTry("report", redlock.WithTTL(time.Second), redlock.WithNoExpiry())},

@@ -121,6 +121,8 @@ func (f *scheduleFlags) explain(err error) error {
 	case !ok:
 	case bad.Field == "Period" && f.once.set:
 		return &redlock.ConfigError{Field: "--once", Msg: "two thirds of the period are not a usable TTL"}
+	case bad.Field == "Period":
+		return &redlock.ConfigError{Field: "--every", Msg: "the period is too short; check its unit"}
 	case bad.Field == "Retention":
 		return &redlock.ConfigError{Field: "--retention", Msg: "the run's mark would not have a usable TTL"}
 	case bad.Field == "scheduled":

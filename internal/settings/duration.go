@@ -132,3 +132,15 @@ func toDuration(key string, value any) (time.Duration, error) {
 	}
 	return ParseDuration(text)
 }
+
+// minWithUnit is the shortest duration that is taken to have a unit. In Go, a bare number compiles as
+// nanoseconds, and the seconds of a day are below this limit.
+const minWithUnit = 100 * time.Microsecond
+
+// CheckUnit returns an error if d is positive, and so short that it was probably written without its unit.
+func CheckUnit(d time.Duration) error {
+	if d <= 0 || d >= minWithUnit {
+		return nil
+	}
+	return fmt.Errorf("missing unit; %[1]d means %[1]v, so add one, as in %[1]d*time.Second", d)
+}

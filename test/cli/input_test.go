@@ -57,6 +57,7 @@ func TestInput_Rewritten(t *testing.T) {
 		{"--config date.yaml job", 78, "got a date"},
 		{"--fence=maybe job", 64, "expected true or false, got"},
 		{"--once 1ms job", 78, "--once: two thirds"},
+		{"--every 60ns job", 78, "--every: the period is too short"},
 		{"--id 1 --retention 1ms job", 78, "--retention: the run's mark"},
 		{"--every 1h --at 2020-01-01T00:00:00Z job", 78, "--at: "},
 	} {
