@@ -45,8 +45,8 @@ type Config struct {
 	TTL time.Duration
 
 	// NodeTimeout, if set, limits a call's wait for a node's reply, including any time spent connecting.
-	// It limits an automatic renewal only once a majority has replied, or while Extend or ExtendBy
-	// waits for that renewal. Otherwise a late reply still renews a lock that is valid.
+	// An automatic renewal still accepts a later reply, unless Extend or ExtendBy waits for that
+	// renewal, or the lock needs a repair or a retry on the other nodes.
 	//
 	// By default, a call waits for a majority for half the lock's TTL, at most 2s, and then for the
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no

@@ -100,25 +100,33 @@ func (m *Manager) renew(l *Lock) {
 }
 
 // checkRenewal times out a renewal that the silent nodes would decide, so that the lock can be repaired.
-// A NodeTimeout protects callers, so it also ends a renewal for which a call waits. Any other renewal waits as
-// long as its connections live: a late reply is still useful, and a retry would only queue behind it.
+// With a NodeTimeout, it also ends one that holds up a call, or the retry on a node that has failed.
+// Any other renewal waits as long as its connections live: a late reply is still useful, and a retry
+// would only queue behind it.
 func (m *Manager) checkRenewal(l *Lock, r *vote.Round) {
-	replied := r.Tally().MajorityReplied()
-	mayRepair := replied && isIntact(l) && !m.quorum.Any((*node.Node).Answering)
-	timeoutApplies := m.cfg.NodeTimeout > 0 && (replied || l.lease.hasWaiter())
-	if timeoutApplies || mayRepair {
-		r.TimeOut(time.Since(r.Start).Round(time.Millisecond))
-	} else { // checks of many locks at the pace of a short NodeTimeout would occupy a CPU
-		m.scheduleIn(l, vote.TimeoutsFor(l.lease.ttl, 0).Straggler)
+	t := r.Tally()
+	mayRepair := t.MajorityReplied() && isIntact(l)
+	var giveUp bool
+	if m.cfg.NodeTimeout > 0 {
+		mustRetry := t.Failed > 0 && time.Since(r.Start) >= l.Remaining() // half of its time is gone
+		giveUp = mayRepair || mustRetry || l.lease.hasWaiter()
+	} else {
+		giveUp = mayRepair && !m.quorum.Any((*node.Node).Answering)
 	}
+	if giveUp {
+		r.TimeOut(time.Since(r.Start).Round(time.Millisecond))
+		return
+	}
+	// Checks of many locks at the pace of a short NodeTimeout would occupy a CPU.
+	m.scheduleIn(l, vote.TimeoutsFor(l.lease.ttl, 0).Straggler)
 }
 
-// checkOverdueRenewal spares a call the wait for the next check of a renewal that has outlasted the NodeTimeout.
-func (m *Manager) checkOverdueRenewal(l *Lock) {
+// endOverdueRenewal spares a call the wait for the next check of a renewal that has outlasted the NodeTimeout.
+func (m *Manager) endOverdueRenewal(l *Lock) {
 	r := l.lease.renewalInFlight()
 	overdue := r != nil && m.cfg.NodeTimeout > 0 && time.Since(r.Start) >= m.cfg.NodeTimeout
 	if overdue {
-		m.checkRenewal(l, r)
+		r.TimeOut(m.cfg.NodeTimeout)
 	}
 }
 

@@ -66,16 +66,44 @@ func TestRenew_SlowReplies(t *testing.T) {
 	})
 }
 
-// A renewal waits for a slow node whose vote it needs because another node is down.
+// A renewal waits for a slow node whose vote it needs because of another node's fault.
 func TestRenew_SlowDecidingNode(t *testing.T) {
 	t.Parallel()
-	onBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		r.nodes[0].Kill()
-		r.nodes[1].SetDelay(0, slowRoundTrip)
-		faketime.Advance(3 * lock.TTL())
-		require.NoError(t, lock.Err())
-	})
+	for name, fault := range map[string]func(*fakeredis.Node){
+		"down":     (*fakeredis.Node).Kill,
+		"lost key": (*fakeredis.Node).FlushAll,
+		"errors":   func(n *fakeredis.Node) { n.FailWith("evalsha", "OOM command not allowed") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig) {
+				lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+				fault(r.nodes[0])
+				r.nodes[1].SetDelay(0, slowRoundTrip)
+				faketime.Advance(3 * lock.TTL())
+				require.NoError(t, lock.Err())
+			})
+		})
+	}
+}
+
+// A renewal that has failed on one node is retried in time, even if a silent node's connection outlives the lock.
+func TestRenew_RetryBesideSilentNode(t *testing.T) {
+	t.Parallel()
+	for _, cfg := range []redlock.Config{{TTL: time.Second, NodeTimeout: specTimeout}, {NodeTimeout: 2 * time.Second}} {
+		t.Run(cfg.NodeTimeout.String(), func(t *testing.T) {
+			onBothTransportsWith(t, 3, cfg, func(t *testing.T, r *rig) {
+				lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+				require.NoError(t, lock.Extend(t.Context(), 0)) // the next renewal is due in about a third of the TTL
+				faketime.Advance(lock.TTL() / 4)
+				r.nodes[0].Pause()
+				r.nodes[1].FailWith("evalsha", "OOM command not allowed")
+				faketime.Advance(lock.TTL() / 10)
+				r.nodes[1].FailWith("evalsha", "")
+				faketime.Advance(3 * lock.TTL())
+				require.NoError(t, lock.Err())
+			})
+		})
+	}
 }
 
 // The validity from a late reply counts from before the request.
@@ -148,13 +176,14 @@ func TestRenew_SilentNodes(t *testing.T) {
 	})
 }
 
-// A lock survives the silent loss of its connections with any NodeTimeout up to a tenth of its TTL.
+// A lock survives the silent loss of its connections if its TTL is at least 3s, and ten times NodeTimeout.
 func TestRenew_DeadConnectionWithTimeout(t *testing.T) {
 	t.Parallel()
-	for _, timeout := range []time.Duration{specTimeout, time.Second} {
+	for _, timeout := range []time.Duration{specTimeout, 300 * time.Millisecond, time.Second} {
+		cfg := redlock.Config{NodeTimeout: timeout, TTL: max(3*time.Second, 10*timeout)}
 		for _, n := range []int{1, 3} {
 			t.Run(fmt.Sprint(timeout, " on ", n), func(t *testing.T) {
-				onBothTransportsWith(t, n, redlock.Config{NodeTimeout: timeout}, func(t *testing.T, r *rig) {
+				onBothTransportsWith(t, n, cfg, func(t *testing.T, r *rig) {
 					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 					each(r.nodes, (*fakeredis.Node).DropConnections)
 					faketime.Advance(3 * lock.TTL())
