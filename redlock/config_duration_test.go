@@ -146,7 +146,7 @@ func TestNew_MissingUnit(t *testing.T) {
 		for _, setting := range []string{
 			"nodes[0].timeout", "node_timeout", "retry_delay_min", "retry_delay_max", "margin", "renew_interval",
 		} {
-			warning := fmt.Sprintf(`%d*time.Second" setting=%s`, d, setting)
+			warning := `a unit such as time.Second" setting=` + setting
 			require.Equal(t, "the log has "+warning, strings.Contains(log.String(), warning), warns)
 		}
 	}

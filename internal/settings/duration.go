@@ -142,5 +142,5 @@ func CheckUnit(d time.Duration) error {
 	if d <= 0 || d >= minWithUnit {
 		return nil
 	}
-	return fmt.Errorf("missing unit; %[1]d means %[1]v, so add one, as in %[1]d*time.Second", d)
+	return fmt.Errorf("missing unit; %[1]d means %[1]v, so multiply it by a unit such as time.Second", d)
 }
