@@ -112,8 +112,11 @@ func TestExtend_LateReplies(t *testing.T) {
 // Without a quorum, Extend neither changes the lock nor repairs a key.
 func TestExtend_NoQuorum(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	forEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string]func(*rig) *redlock.Lock{
+		"lost key":      func(r *rig) *redlock.Lock { return r.mustLock(r.Manager, "a") },
+		"never granted": func(r *rig) *redlock.Lock { return r.lockOnBareMajority() },
+	}, func(t *testing.T, r *rig, acquire func(*rig) *redlock.Lock) {
+		lock := acquire(r)
 		until := lock.Until()
 		each(r.nodes[:2], (*fakeredis.Node).Pause)
 		r.nodes[2].FlushAll()
