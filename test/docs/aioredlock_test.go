@@ -31,6 +31,16 @@ func TestAioredlock_Connections(t *testing.T) {
 	}
 }
 
+// A password in a URI is percent-decoded, so its own percent signs must be encoded.
+func TestAioredlock_PercentInPassword(t *testing.T) {
+	t.Parallel()
+	for written, want := range map[string]string{"a%41": "aA", "a%2541": "a%41"} {
+		node, err := redlock.ParseNode("redis://:" + written + "@localhost")
+		require.NoError(t, err)
+		require.Equal(t, "the password", node.Password, want)
+	}
+}
+
 // describeNode decodes a node from JSON, and returns its address, credentials and TLS settings.
 func describeNode(t *testing.T, text string) string {
 	t.Helper()

@@ -12,7 +12,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// TestMigration_Redsync sets these for the examples.
+// TestMigration_Programs sets these for the examples.
 var (
 	addr        string
 	writeReport func(context.Context)

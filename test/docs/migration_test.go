@@ -8,12 +8,14 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// Both programs in the migration guide hold the same key during the work and then release it.
-func TestMigration_Redsync(t *testing.T) {
+// The migration guide's programs for one server hold the same key during the work and then release it.
+func TestMigration_Programs(t *testing.T) {
 	t.Parallel()
 	server := servers.Start(t, servers.Redis70, servers.Options{})
 	addr = server.Addr
-	for name, example := range map[string]func(){"before": Example_redsyncBefore, "after": Example_redsyncAfter} {
+	for name, example := range map[string]func(){
+		"redsync": Example_redsyncBefore, "from redsync": Example_redsyncAfter, "from Python": Example_pythonAfter,
+	} {
 		held := false
 		writeReport = func(ctx context.Context) { held = server.Client.Exists(ctx, "report").Val() == 1 }
 		example()

@@ -1,34 +1,242 @@
 package docs_test
 
 import (
+	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// The Python libraries acquire with SET NX. With the documented prefix, they and this library exclude each
-// other, and a release leaves nothing for the waiters of python-redis-lock to pop.
+// pythonKeys has the key that the source of each library gives to the lock "report".
+var pythonKeys = map[string]string{
+	"aioredlock":        "report",
+	"redis-py":          "report",
+	"python-redis-lock": "lock:report",
+	"aioredlock-py":     "redisson:report",
+}
+
+// longWork outlasts the default TTL.
+const longWork = 12 * time.Second
+
+// A port is a bench with a stand-in for a process of a Python library.
+type port struct {
+	*bench
+	pythonKey string
+}
+
+// besidePython runs f in fake time, with a manager that has the documented prefix for a library.
+func besidePython(t *testing.T, library string, f func(t *testing.T, p port, m *redlock.Manager, name string)) {
+	t.Helper()
+	t.Parallel()
+	prefix := documentedPrefix(t, library)
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(t)
+		f(t, port{bench: b, pythonKey: pythonKeys[library]}, b.managerWithPrefix(prefix), key)
+	})
+}
+
+func documentedPrefix(t *testing.T, library string) string {
+	t.Helper()
+	for _, row := range pages.Rows(t, root, "Library", "`KeyPrefix`") {
+		if row[0] == library {
+			return strings.Join(pages.Spans(row[1]), "")
+		}
+	}
+	t.Fatalf("the manual has no prefix for %s", library)
+	return ""
+}
+
+// pythonAcquires makes one attempt with SET NX, as the Python libraries do.
+func (p port) pythonAcquires() bool {
+	p.t.Helper()
+	acquired, err := p.client.SetNX(p.t.Context(), p.pythonKey, "an ID", 0).Result()
+	require.NoError(p.t, err)
+	return acquired
+}
+
+func (p port) must(lock *redlock.Lock, err error) *redlock.Lock {
+	p.t.Helper()
+	require.NoError(p.t, err)
+	return lock
+}
+
+// With the documented prefix, each Python library and this one exclude each other, also during long work.
+// A release leaves nothing for the waiters of python-redis-lock to pop.
 func TestPython_Exclusion(t *testing.T) {
 	t.Parallel()
-	for _, prefix := range []string{"", "lock:"} {
-		synctest.Test(t, func(t *testing.T) {
-			b, ctx := newBench(t), t.Context()
-			m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(b.client)}, KeyPrefix: prefix})
-			require.NoError(t, err)
-			defer func() { _ = m.Close(ctx) }()
-			acquire := func() bool { return b.client.SetNX(ctx, prefix+"report", "an ID", time.Minute).Val() }
-
-			lock, err := m.TryLock(ctx, "report")
-			require.NoError(t, err)
-			require.Equal(t, "acquired while held", acquire(), false)
-			require.NoError(t, lock.Unlock(ctx))
-			require.Equal(t, "keys after the release", len(b.node.Keys()), 0)
-			require.Equal(t, "acquired when free", acquire(), true)
-			_, err = m.TryLock(ctx, "report")
-			require.ErrorIs(t, err, redlock.ErrTaken)
+	for library := range pythonKeys {
+		t.Run(library, func(t *testing.T) {
+			besidePython(t, library, func(t *testing.T, p port, m *redlock.Manager, name string) {
+				ctx := t.Context()
+				work := func(context.Context, *redlock.Lock) error {
+					time.Sleep(longWork)
+					require.Equal(t, "acquired while held", p.pythonAcquires(), false)
+					return nil
+				}
+				require.NoError(t, m.Do(ctx, name, work))
+				require.Equal(t, "keys after the release", len(p.node.Keys()), 0)
+				require.Equal(t, "acquired when free", p.pythonAcquires(), true)
+				err := m.Do(ctx, name, work, redlock.WithWait(0))
+				require.Equal(t, "taken", errors.Is(err, redlock.ErrTaken), true)
+			})
 		})
+	}
+}
+
+// A lock outlasts long work with the advised options, and not without them.
+func TestPython_LongWork(t *testing.T) {
+	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		ctx := t.Context()
+		hold := func(lock *redlock.Lock, excludes bool) error {
+			t.Helper()
+			time.Sleep(longWork)
+			require.Equal(t, "Python is excluded", !p.pythonAcquires(), excludes)
+			require.Equal(t, "Valid", lock.Valid(), excludes)
+			return lock.Unlock(ctx)
+		}
+		require.NoError(t, hold(p.must(m.Lock(ctx, name, redlock.WithAutoRenew())), true))
+		require.NoError(t, hold(p.must(m.TryLock(ctx, name, redlock.WithAutoRenew())), true))
+		require.NoError(t, hold(p.must(m.Lock(ctx, name, redlock.WithNoExpiry())), true))
+		err := hold(p.must(m.Lock(ctx, name)), false)
+		require.Equal(t, "not held", errors.Is(err, redlock.ErrNotHeld), true)
+	})
+}
+
+// A wait ends at its limit, and finds a release by Python within its retry delay.
+func TestPython_Wait(t *testing.T) {
+	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		const timeout, delay = 3 * time.Second, 100 * ms
+		ctx, pause := t.Context(), always(delay)
+		require.Equal(t, "acquired when free", p.pythonAcquires(), true)
+		start := time.Now()
+		_, err := m.Lock(ctx, name, redlock.WithWait(timeout))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.Between(t, "the limited wait", time.Since(start), timeout, timeout+5*rtt)
+
+		start = time.Now()
+		time.AfterFunc(longWork, func() { p.node.Do("DEL", p.pythonKey) })
+		p.must(m.Lock(ctx, name, redlock.WithBackoff(pause)))
+		require.Between(t, "the wait for the release", time.Since(start), longWork, longWork+delay+5*rtt)
+	})
+}
+
+// The lock of a block can expire despite an extension, and Do reports that unless it is told not to.
+func TestPython_ExpiringBlock(t *testing.T) {
+	besidePython(t, "redis-py", func(t *testing.T, _ port, m *redlock.Manager, name string) {
+		const ttl = 5 * time.Second
+		ctx := t.Context()
+		work := func(ctx context.Context, lock *redlock.Lock) error {
+			err := lock.ExtendBy(ctx, time.Minute)
+			time.Sleep(ttl)
+			return err
+		}
+		require.ErrorIs(t, m.Do(ctx, name, work, redlock.WithTTL(ttl), redlock.WithMaxHold(ttl)), redlock.ErrExpired)
+		require.NoError(t, m.Do(ctx, name, work, redlock.WithMaxHold(ttl), redlock.WithIgnoreReleaseError()))
+	})
+}
+
+// ExtendBy adds time. Extend sets it, but never shortens it.
+func TestPython_Extend(t *testing.T) {
+	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		const ttl = 5 * time.Second
+		ctx := t.Context()
+		requireLeft := func(err error, want time.Duration) {
+			t.Helper()
+			require.NoError(t, err)
+			require.Equal(t, "PTTL", p.node.PTTL(p.pythonKey).Round(time.Second), want)
+		}
+		lock := p.must(m.Lock(ctx, name))
+		requireLeft(lock.Extend(ctx, ttl), 10*time.Second)
+		requireLeft(lock.ExtendBy(ctx, ttl), 15*time.Second)
+		time.Sleep(longWork)
+		requireLeft(lock.Extend(ctx, ttl), ttl)
+		requireLeft(lock.Extend(ctx, 0), 10*time.Second)
+	})
+}
+
+// The queries see the lock of a Python process, and its token takes the lock over.
+func TestPython_Holder(t *testing.T) {
+	besidePython(t, "python-redis-lock", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		ctx := t.Context()
+		require.Equal(t, "acquired when free", p.pythonAcquires(), true)
+		locked, err := m.IsLocked(ctx, name)
+		require.NoError(t, err)
+		require.Equal(t, "IsLocked", locked, true)
+		state, err := m.Inspect(ctx, name)
+		require.NoError(t, err)
+		token := state.Token
+		require.Equal(t, "the token", token, "an ID")
+
+		_, err = m.Lock(ctx, name, redlock.WithToken(token))
+		require.Equal(t, "already held", errors.Is(err, redlock.ErrAlreadyHeld), true)
+		lock := p.must(m.Resume(ctx, name, token))
+		require.Equal(t, "Token", lock.Token(), token)
+		requirelock.Held(t, lock)
+
+		p.node.Do("DEL", p.pythonKey)
+		held, err := lock.IsHeld(ctx)
+		require.Equal(t, "IsHeld", held, false)
+		require.ErrorIs(t, err, redlock.ErrNotHeld)
+	})
+}
+
+// A lock carries the caller's value.
+func TestPython_Carry(t *testing.T) {
+	besidePython(t, "aioredlock-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		var v any = "request 7"
+		lock := p.must(m.Lock(t.Context(), name, redlock.WithCarry(v)))
+		require.Equal(t, "Carry", lock.Carry(), v)
+	})
+}
+
+// The resets free the locks of Python processes, and spare the keys without the prefix.
+func TestPython_Reset(t *testing.T) {
+	besidePython(t, "python-redis-lock", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		ctx := t.Context()
+		p.node.Set("data", "value", 0)
+		require.Equal(t, "acquired when free", p.pythonAcquires(), true)
+		require.NoError(t, m.ForceUnlock(ctx, name))
+		require.Equal(t, "acquired after the reset", p.pythonAcquires(), true)
+		_, err := m.ForceUnlockAll(ctx, "")
+		require.NoError(t, err)
+		require.Equal(t, "the remaining keys", strings.Join(p.node.Keys(), " "), "data")
+	})
+}
+
+// A wrong call and an outage have the errors that the migration guide gives.
+func TestPython_Errors(t *testing.T) {
+	besidePython(t, "python-redis-lock", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		ctx := t.Context()
+		_, err := m.Lock(ctx, name, redlock.WithWait(-time.Second))
+		require.Equal(t, "invalid", errors.As(err, new(*redlock.ConfigError)), true)
+
+		lock := p.must(m.Lock(ctx, name, redlock.WithNoExpiry()))
+		err = lock.ExtendBy(ctx, time.Second)
+		require.Equal(t, "no expiry", errors.Is(err, redlock.ErrNoExpiry), true)
+		require.NoError(t, lock.Unlock(ctx))
+
+		p.node.Kill()
+		_, err = m.Lock(ctx, name)
+		require.Equal(t, "outage", errors.Is(err, redlock.ErrNoQuorum), true)
+	})
+}
+
+// The table for the Python libraries has no Go code that this file does not run.
+func TestPython_Page(t *testing.T) {
+	t.Parallel()
+	source := readFile(t, "test/docs/python_test.go")
+	for _, row := range pages.Rows(t, root, "To", "redis-py", "python-redis-lock", "aioredlock-py", "Equivalent") {
+		for _, span := range pages.Spans(row[4]) {
+			if !strings.Contains(source, span) {
+				t.Errorf("%s is not tested", span)
+			}
+		}
 	}
 }

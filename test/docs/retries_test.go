@@ -215,7 +215,12 @@ func newBench(t *testing.T) *bench {
 
 func (b *bench) manager() *redlock.Manager {
 	b.t.Helper()
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(b.client)}})
+	return b.managerWithPrefix("")
+}
+
+func (b *bench) managerWithPrefix(prefix string) *redlock.Manager {
+	b.t.Helper()
+	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(b.client)}, KeyPrefix: prefix})
 	require.NoError(b.t, err)
 	b.t.Cleanup(func() { _ = m.Close(context.Background()) })
 	return m
