@@ -1,0 +1,63 @@
+package report
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/redlock-go/redlock/internal/testing/pages"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/bench"
+)
+
+// The README's table follows from the figures that the benchmarks page has.
+func TestREADME_Throughput(t *testing.T) {
+	t.Parallel()
+	onServers := func(n int) string {
+		return againstFastestPeer(bench.PublishedThroughput(t, root, n, 64), bench.PublishedThroughput(t, root, n, 1))
+	}
+	want := []string{
+		"Five servers" + onServers(5),
+		"One server" + onServers(1),
+		"A cluster" + againstFastestPeer(clusterThroughput(t)),
+	}
+	rows := pages.Rows(t, root, "Throughput against the fastest tuned peer",
+		"64 callers, by URI", "64 callers, through a client", "1 caller, by URI", "1 caller, through a client")
+	require.Equal(t, "rows", len(rows), len(want))
+	for i, row := range rows {
+		if got := strings.Join(row, " | "); got != want[i] {
+			t.Errorf("README.md has the row %q, want %q", got, want[i])
+		}
+	}
+}
+
+// againstFastestPeer returns two cells for each comparison: redlock by URI, and through a client.
+func againstFastestPeer(comparisons ...[]bench.Figure) (cells string) {
+	const forms = 2 // they come first, before the peers
+	for _, figures := range comparisons {
+		var fastest float64
+		for _, peer := range figures[forms:] {
+			fastest = max(fastest, peer.Value)
+		}
+		for _, ours := range figures[:forms] {
+			cells += fmt.Sprintf(" | %.2f×", ours.Value/fastest)
+		}
+	}
+	return cells
+}
+
+// clusterThroughput returns the page's figures for 64 callers on a cluster, and for one.
+func clusterThroughput(t *testing.T) (concurrent, alone []bench.Figure) {
+	t.Helper()
+	figure := func(library, cell string) bench.Figure {
+		value, err := strconv.ParseFloat(cell, 64)
+		require.NoError(t, err)
+		return bench.Figure{Library: library, Value: value}
+	}
+	for _, row := range pages.Rows(t, root, "Cluster of three shards", "1 caller", "64 callers") {
+		alone = append(alone, figure(row[0], row[1]))
+		concurrent = append(concurrent, figure(row[0], row[2]))
+	}
+	return concurrent, alone
+}
