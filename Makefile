@@ -7,8 +7,9 @@ GO ?= go
 FUZZTIME ?= 100000x
 FUZZ_FLAG = -fuzz
 
-# Without their paths, all checkouts and worktrees share what the build cache has compiled.
-export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# These targets compile copies of the source, which share the build cache only without their paths.
+# The others omit the flag, so that they share the cache with go run, go test and editors.
+test-all controls bench-check bench-waiting: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
 BIN := $(CURDIR)/.bin
 GOLANGCI_LINT := $(BIN)/golangci-lint-v2.15.0
