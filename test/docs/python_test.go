@@ -104,7 +104,7 @@ func TestPython_LongWork(t *testing.T) {
 		require.NoError(t, hold(p.must(m.Lock(ctx, name, redlock.WithAutoRenew())), true))
 		require.NoError(t, hold(p.must(m.TryLock(ctx, name, redlock.WithAutoRenew())), true))
 		require.NoError(t, hold(p.must(m.Lock(ctx, name, redlock.WithNoExpiry())), true))
-		err := hold(p.must(m.Lock(ctx, name)), false)
+		err := hold(p.must(m.Lock(ctx, name, redlock.WithTTL(0))), false)
 		require.Equal(t, "not held", errors.Is(err, redlock.ErrNotHeld), true)
 	})
 }
@@ -176,7 +176,7 @@ func TestPython_Holder(t *testing.T) {
 
 		_, err = m.Lock(ctx, name, redlock.WithToken(token))
 		require.Equal(t, "already held", errors.Is(err, redlock.ErrAlreadyHeld), true)
-		lock := p.must(m.Resume(ctx, name, token))
+		lock := p.must(m.Resume(ctx, name, token, redlock.WithAutoRenew()))
 		require.Equal(t, "Token", lock.Token(), token)
 		requirelock.Held(t, lock)
 
@@ -228,15 +228,28 @@ func TestPython_Errors(t *testing.T) {
 	})
 }
 
-// The table for the Python libraries has no Go code that this file does not run.
+// The table for the Python libraries has no Go code that this file does not run. Where the obvious call would let
+// a lock expire, it has the right one.
 func TestPython_Page(t *testing.T) {
 	t.Parallel()
 	source := readFile(t, "test/docs/python_test.go")
+	equivalents := make(map[string]string)
 	for _, row := range pages.Rows(t, root, "To", "redis-py", "python-redis-lock", "aioredlock-py", "Equivalent") {
+		equivalents[row[0]] = row[4]
 		for _, span := range pages.Spans(row[4]) {
 			if !strings.Contains(source, span) {
 				t.Errorf("%s is not tested", span)
 			}
+		}
+	}
+	for task, want := range map[string]string{
+		"Acquire":                "WithAutoRenew",
+		"Acquire without a wait": "WithAutoRenew",
+		"Take over a lock":       "WithAutoRenew",
+		"Add time":               "ExtendBy",
+	} {
+		if !strings.Contains(equivalents[task], want) {
+			t.Errorf("the row %q has %q, want %s", task, equivalents[task], want)
 		}
 	}
 }
