@@ -294,7 +294,7 @@ func Example_threeForms() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: nodes})
+	m, err := redlock.New(redlock.Config{Nodes: nodes, KeyPrefix: "lock:"})
 	if err != nil {
 		log.Fatal(err)
 	}
