@@ -448,7 +448,9 @@ func TestClient_KeyOrder(t *testing.T) {
 			}
 			return a
 		})
-		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		lock := r.mustLock(r.Manager, "a")
+		faketime.Advance(10 * time.Millisecond) // at first, a command for any key would wait for that pipeline
+		r.mustUnlock(lock)
 		faketime.Advance(100 * time.Millisecond)
 		r.requireKeys("a", 0)
 	})
