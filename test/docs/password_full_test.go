@@ -4,7 +4,6 @@ package docs_test
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -121,15 +120,4 @@ func (p *passwordChange) deploy() *redlock.Manager {
 func (p *passwordChange) removeOldPassword() {
 	p.onServers(passwordCommands(p.t, "CONFIG SET requirepass ")[0])
 	require.ErrorContains(p.t, runCommand(p.t, p.group.Servers[0], "AUTH secret").Err(), "WRONGPASS")
-}
-
-// awaitReply repeats a command until its reply contains want.
-func awaitReply(t *testing.T, server *servers.Server, command, want string) {
-	t.Helper()
-	require.Eventually(t, func() error {
-		if reply, err := runCommand(t, server, command).Text(); !strings.Contains(reply, want) {
-			return fmt.Errorf("%s = %q, %v; want %s", command, reply, err, want)
-		}
-		return nil
-	})
 }
