@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strconv"
@@ -27,6 +28,19 @@ func PublishedThroughput(tb testing.TB, root string, nodes, callers int) []Figur
 	tb.Helper()
 	rows := pages.Rows(tb, root, "Servers", "Library", "1 caller")
 	return Figures(tb, rows, strconv.Itoa(nodes), 2+slices.Index(PublishedCallers, callers), 0)
+}
+
+// Forms is the number of ways in which this library is measured: by URI, and through a client. In a
+// comparison, they come before the peers.
+const Forms = 2
+
+// Speedups returns the throughput of each form of this library, divided by that of the fastest peer.
+func Speedups(comparison []Figure) (speedups []float64) {
+	peer := slices.MaxFunc(comparison[Forms:], func(x, y Figure) int { return cmp.Compare(x.Value, y.Value) })
+	for _, ours := range comparison[:Forms] {
+		speedups = append(speedups, ours.Value/peer.Value)
+	}
+	return speedups
 }
 
 var number = regexp.MustCompile(`[0-9.]+`)

@@ -24,20 +24,18 @@ func BenchmarkREADME(b *testing.B) {
 
 // checkSpeedups compares this library, in both forms, with the fastest peer.
 func checkSpeedups(b *testing.B, nodes, callers int) {
-	const forms = 2 // they come first, before the peers
-	published := bench.PublishedThroughput(b, "../../..", nodes, callers)
-	publishedPeer := slices.MaxFunc(published[forms:], func(x, y bench.Figure) int {
-		return cmp.Compare(x.Value, y.Value)
-	})
+	published := bench.Speedups(bench.PublishedThroughput(b, "../../..", nodes, callers))
 
 	q := bench.SetUp{Nodes: nodes}.Start(b, callers)
 	turns := bench.Rounds{Callers: callers, N: 9, Turn: 500 * time.Millisecond}.Compare(b, q.Contestants(b)...)
-	peer := slices.MaxFunc(turns[forms:], func(x, y bench.Turns) int { return cmp.Compare(x.PerSecond(), y.PerSecond()) })
+	peer := slices.MaxFunc(turns[bench.Forms:], func(x, y bench.Turns) int {
+		return cmp.Compare(x.PerSecond(), y.PerSecond())
+	})
 
-	for i, ours := range turns[:forms] {
+	for i, ours := range turns[:bench.Forms] {
 		what := fmt.Sprintf("%d servers, %d callers: %s / %s", nodes, callers, ours.Name(), peer.Name())
 		speedup := medianRatio(throughputs(ours), throughputs(peer))
-		atLeast(b, what, speedup, minOfPublished*published[i].Value/publishedPeer.Value)
+		atLeast(b, what, speedup, minOfPublished*published[i])
 	}
 }
 

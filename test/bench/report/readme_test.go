@@ -34,14 +34,9 @@ func TestREADME_Throughput(t *testing.T) {
 
 // againstFastestPeer returns two cells for each comparison: redlock by URI, and through a client.
 func againstFastestPeer(comparisons ...[]bench.Figure) (cells string) {
-	const forms = 2 // they come first, before the peers
 	for _, figures := range comparisons {
-		var fastest float64
-		for _, peer := range figures[forms:] {
-			fastest = max(fastest, peer.Value)
-		}
-		for _, ours := range figures[:forms] {
-			cells += fmt.Sprintf(" | %.2f×", ours.Value/fastest)
+		for _, speedup := range bench.Speedups(figures) {
+			cells += fmt.Sprintf(" | %.2f×", speedup)
 		}
 	}
 	return cells
