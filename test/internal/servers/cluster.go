@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,8 +68,9 @@ func StartCluster(t testing.TB, kind Kind, options ClusterOptions) *Cluster {
 		busPorts: map[*Server]string{},
 	}
 	// The second meeting announces the replicas, which gossip takes seconds to do.
-	steps := []func(context.Context) error{c.identify, c.assignSlots, c.meet, c.replicate, c.meet, c.awaitReady}
-	for _, step := range steps {
+	for _, step := range []formingStep{
+		c.identify, c.assignEpochs(members), c.assignSlots, c.meet, c.replicate, c.meet, c.awaitReady,
+	} {
 		if err := step(t.Context()); err != nil {
 			t.Fatalf("forming a cluster of %s: %v", kind, err)
 		}
@@ -159,6 +161,9 @@ func startMember(ctx context.Context, kind Kind, options Options) (*Server, erro
 	}
 }
 
+// A formingStep brings new members closer to being part of the cluster.
+type formingStep func(context.Context) error
+
 func (c *Cluster) identify(ctx context.Context) error {
 	for _, s := range c.Servers {
 		if c.ids[s] != "" {
@@ -177,12 +182,37 @@ func (c *Cluster) identify(ctx context.Context) error {
 	return nil
 }
 
-func (c *Cluster) assignSlots(ctx context.Context) error {
-	for i, s := range c.Servers {
-		if err := s.Client.Do(ctx, "CLUSTER", "SET-CONFIG-EPOCH", i+1).Err(); err != nil {
+// assignEpochs gives unused epochs to new members, whose masters must come first and get the higher ones.
+//
+// Every member starts as a master, and announces its master's epoch once it is a replica. A peer can receive
+// the older announcement last. If that has the higher epoch, Valkey 9 ignores all later ones as stale.
+func (c *Cluster) assignEpochs(members []*Server) formingStep {
+	return func(ctx context.Context) error {
+		epoch, err := currentEpoch(ctx, c.Servers[0])
+		if err != nil {
 			return err
 		}
+		for _, s := range slices.Backward(members) {
+			epoch++
+			if err := s.Client.Do(ctx, "CLUSTER", "SET-CONFIG-EPOCH", epoch).Err(); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
+}
+
+func currentEpoch(ctx context.Context, s *Server) (epoch int, err error) {
+	info, err := s.Client.ClusterInfo(ctx).Result()
+	if err != nil {
+		return 0, err
+	}
+	_, value, _ := strings.Cut(info, "cluster_current_epoch:")
+	_, err = fmt.Sscan(value, &epoch)
+	return epoch, err
+}
+
+func (c *Cluster) assignSlots(ctx context.Context) error {
 	for i, master := range c.Masters {
 		first := i * clusterSlots / clusterShards
 		last := (i+1)*clusterSlots/clusterShards - 1

@@ -1,7 +1,6 @@
 package servers
 
 import (
-	"context"
 	"slices"
 	"testing"
 
@@ -16,7 +15,7 @@ func (c *Cluster) AddShard(t testing.TB) *Server {
 	c.Servers = slices.Concat(c.Servers, added)
 	c.Masters = slices.Concat(c.Masters, added[:1])
 	c.Replicas = slices.Concat(c.Replicas, added[1:])
-	for _, step := range []func(context.Context) error{c.identify, c.meet, c.replicate, c.meet, c.awaitReady} {
+	for _, step := range []formingStep{c.identify, c.assignEpochs(added), c.meet, c.replicate, c.meet, c.awaitReady} {
 		if err := step(t.Context()); err != nil {
 			t.Fatalf("adding a shard: %v", err)
 		}
