@@ -307,21 +307,23 @@ func (s *Sentinels) stop() error {
 	return stopAll(all)
 }
 
-// await repeats check until it succeeds or patience ends, and returns what it
-// said last.
+// await repeats check until it succeeds or patience ends. It then returns the last two errors, because the
+// deadline may have interrupted the last check, and only the one before it names the unmet condition.
 func await(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	var previous error
 	for {
 		err := check(ctx)
-		if err == nil || ctx.Err() != nil {
-			return err
+		if err == nil {
+			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return err
+			return errors.Join(previous, err)
 		case <-time.After(20 * time.Millisecond):
 		}
+		previous = err
 	}
 }
 
