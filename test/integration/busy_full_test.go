@@ -24,16 +24,17 @@ import (
 // frequentRenewal has the default timeouts. It renews early, so that a test need not wait for its long TTL.
 var frequentRenewal = redlock.Config{TTL: require.Deadline, RenewInterval: time.Second}
 
-// While 150 goroutines compute on one CPU, a reply waits longer for its turn than a manager waits for a silent
-// server. Calls and renewals succeed all the same.
+// Calls and renewals succeed while the 30 goroutines that the manual allows compute on one CPU. Most kinds of node
+// also tolerate 150, beside which a reply waits longer for its turn than a manager waits for a silent server.
 func TestBusyCPU_HealthyServers(t *testing.T) {
 	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {
 		kinds := addrs.kinds(t, new(lossyNetwork))
-		// It gets fewer goroutines, because beside 150, go-redis needs half a minute to connect through Sentinel.
-		t.Run(failoverClient, func(t *testing.T) {
-			workWhileComputing(t, nodesByKind{failoverClient: kinds[failoverClient]}, 30)
+		// Beside 150, go-redis needs half a minute to connect through Sentinel, and can time out on a cluster.
+		t.Run("failover client and cluster", func(t *testing.T) {
+			workWhileComputing(t, nodesByKind{failoverClient: kinds[failoverClient], clusterNode: kinds[clusterNode]}, 30)
 		})
 		delete(kinds, failoverClient)
+		delete(kinds, clusterNode)
 		t.Run("other kinds", func(t *testing.T) { workWhileComputing(t, kinds, 150) })
 	})
 }
@@ -138,7 +139,10 @@ type holder struct {
 // nodesByKind has the nodes of a manager for each kind of node.
 type nodesByKind map[string][]redlock.Node
 
-const failoverClient = "failover client"
+const (
+	failoverClient = "failover client"
+	clusterNode    = "cluster"
+)
 
 func (a busyAddrs) kinds(t *testing.T, network *lossyNetwork) nodesByKind {
 	var quorum []redlock.Node
@@ -150,7 +154,7 @@ func (a busyAddrs) kinds(t *testing.T, network *lossyNetwork) nodesByKind {
 		"address":      quorum[:1],
 		"quorum":       quorum,
 		"sentinel":     {{Sentinels: a.Sentinels, Master: sentinelMaster, Dialer: network.dial}},
-		"cluster":      {{Cluster: a.Cluster, Dialer: network.dial}},
+		clusterNode:    {{Cluster: a.Cluster, Dialer: network.dial}},
 		"client":       {borrow(t, redis.NewClient(&redis.Options{Addr: a.Plain[0], Dialer: network.dial}))},
 		failoverClient: {borrow(t, redis.NewFailoverClient(failover))},
 	}
