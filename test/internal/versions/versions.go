@@ -30,6 +30,7 @@ const (
 	WithLongMarks    = "9a4aa543e335ae88a8e3cf7b5286b5ad5de47a25" // a job's mark may outlast the restart guard
 	WithHolderNames  = "7a2605bca1b5ec8e71dd1d14fe388edb26698ddd" // the error for a taken lock names its holder
 	WithBusyProcess  = "cd3d0ae9da97eed9c7a81b9bdfbaf9ffb494946b" // a busy process or pool is not taken for an outage
+	WithUnitCheck    = "1159c33586b67d0102c468e57953ba3de55a4a22" // a duration that lacks its unit is refused
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -51,6 +52,7 @@ var Releases = []Release{
 	{WithLongMarks, "c64c2145"},
 	{WithHolderNames, "55a24b7a"},
 	{WithBusyProcess, "55a24b7a"},
+	{WithUnitCheck, "55a24b7a"},
 }
 
 // Current is the version of the working tree.
