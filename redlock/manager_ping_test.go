@@ -2,7 +2,11 @@ package redlock_test
 
 import (
 	"context"
+	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
@@ -37,4 +41,29 @@ func TestPing_Deadline(t *testing.T) {
 	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
 		return r.Ping(ctx)
 	})
+}
+
+// A proxy that closes some of the new connections, because one of its endpoints is dead, is not misconfigured.
+// The test tries every choice among the first eight.
+func TestPing_ClosedConnections(t *testing.T) {
+	t.Parallel()
+	for closed := range 1 << 8 {
+		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+			var dials atomic.Int32
+			dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+				position := dials.Add(1) - 1
+				if closed&(1<<position) == 0 {
+					return r.net.DialContext(ctx, network, address)
+				}
+				client, proxy := net.Pipe()
+				return client, proxy.Close()
+			}
+			m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: nodeHost(0), Dialer: dial}}})
+			if bad, misconfigured := errors.AsType[*redlock.ConfigError](m.Ping(t.Context())); misconfigured {
+				t.Errorf("with the connections %08b closed, Ping = %v; want no *ConfigError", closed, bad)
+			}
+			_, err := m.Lock(t.Context(), "a", redlock.WithWait(time.Minute))
+			require.NoError(t, err)
+		})
+	}
 }
