@@ -46,6 +46,9 @@ func (f *scheduleFlags) validate(flags *pflag.FlagSet) error {
 		return errors.New("--retention must be positive")
 	case f.id.set && f.id.text == "":
 		return errors.New("--id must not be empty")
+	case strings.Contains(f.id.text, "$(") || strings.Contains(f.id.text, "${"): // real IDs contain other uses of $
+		return errors.New("--id contains $(...) or ${...}, but nothing has expanded it, so later runs would be skipped; " +
+			"pass the value, or let a shell expand it")
 	case f.once.set && f.identifies():
 		return errors.New("--once cannot be combined with --every, --at or --id")
 	case f.id.set && (f.at.set || f.every.set):

@@ -44,6 +44,18 @@ func TestSchedule_Identity(t *testing.T) {
 	b.run("redlock run --id next key -- sh -c 'exit 7'", 7)
 }
 
+// An ID with a substitution that nothing has expanded is refused, because it would be the same in every run.
+func TestSchedule_UnexpandedID(t *testing.T) {
+	b := newBed(t, 1)
+	for _, id := range []string{"$(date +%F)", "$(JOB_NAME)", "${JOB_NAME}", "backup-${DAY}", `"$(date +%F)"`} {
+		b.run("redlock run --id '"+id+"' job -- true", 64, "--id", "nothing has expanded")
+	}
+	require.Equal(t, "keys", b.servers[0].Client.DBSize(t.Context()).Val(), 0)
+	for _, id := range []string{`"$(date +%F)"`, `'$143273582443PhrSn:example.org'`, `'Job$Step(1){a}'`, `'a$'`} {
+		b.run("redlock run --id "+id+" job -- echo ran", 0, "ran")
+	}
+}
+
 // A late trigger counts for its own period, and neither repeats it nor cancels the next.
 // A run releases its lock.
 func TestSchedule_LateTrigger(t *testing.T) {
