@@ -62,7 +62,9 @@ type Job struct {
 
 	// Period divides time into runs, as [time.Time.Truncate] does: days start at midnight UTC, and
 	// weeks on Monday. Run requires it. Jobs with one Name and different periods have separate runs.
-	// A period below 100µs is an error, because it probably lacks its unit.
+	//
+	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. That is any period below
+	// 100µs, and a period below a second that is a multiple of 60ns but not of a millisecond.
 	Period time.Duration
 
 	// Retention is how long a run is remembered, from the end of its period or from the first use of
@@ -82,6 +84,9 @@ func (j Job) Run(
 ) (ran bool, err error) {
 	if j.Period == 0 {
 		return false, invalid("Period", "expected a positive duration; without a period, use RunAt or RunKey")
+	}
+	if err := checkPeriod(j.Period); err != nil {
+		return false, err
 	}
 	start := time.Now().Add(min(j.Period/10, maxEarly)).Truncate(j.Period)
 	for time.Now().Before(start) { // by the wall clock, which can fall behind a timer
@@ -105,7 +110,7 @@ func (j Job) RunAt(
 		identity += "/" + j.Period.String()
 	}
 	return j.run(ctx, identity, fn, opts, func() (time.Duration, error) {
-		if err := checkUnit("Retention", j.Retention); err != nil && j.Period == 0 { // else the mark lasts for the period
+		if err := checkRetention(j.Retention); err != nil && j.Period == 0 { // else the mark lasts for the period
 			return 0, err
 		}
 		if time.Until(start) > j.retention() {
@@ -130,7 +135,7 @@ func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
 	return j.run(ctx, key, fn, opts, func() (time.Duration, error) {
-		return j.retention(), checkUnit("Retention", j.Retention)
+		return j.retention(), checkRetention(j.Retention)
 	})
 }
 
@@ -161,9 +166,6 @@ func (j Job) run(
 		return false, invalid("key", "must not be empty")
 	case fn == nil:
 		return false, errNilFunc
-	}
-	if err := checkUnit("Period", j.Period); err != nil {
-		return false, err
 	}
 	if _, err := markTTL(); err != nil {
 		return false, err

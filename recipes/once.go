@@ -20,7 +20,9 @@ import (
 type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
-	Period  time.Duration
+
+	// Period is the time between two runs. One that probably lacks its unit is an error; see [Job.Period].
+	Period time.Duration
 
 	// MarkManager, if set, stores the marks instead of Manager, whose Margin may rule out a short mark.
 	MarkManager *redlock.Manager
@@ -69,7 +71,7 @@ func (o Once) Run(
 	case fn == nil:
 		return false, errNilFunc
 	}
-	if err := cmp.Or(checkUnit("Period", o.Period), checkExclusive(opts, "scheduled run")); err != nil {
+	if err := cmp.Or(checkPeriod(o.Period), checkExclusive(opts, "scheduled run")); err != nil {
 		return false, err
 	}
 	start := time.Now()

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -124,25 +125,52 @@ func TestRecipes_Permits(t *testing.T) {
 	})
 }
 
-// A period without its unit is refused, and so is such a retention unless a period keeps the mark.
-func TestRecipes_MissingUnit(t *testing.T) {
-	simulate(t, func(t *testing.T, n *network) {
+// Run and Once refuse a period that was written as a number of seconds or milliseconds. RunAt and RunKey
+// do not depend on its length, and run once.
+func TestPeriod_MissingUnit(t *testing.T) {
+	simulateEach(t, map[string]time.Duration{
+		"ten seconds": 10, "an hour": 3600, "a week": 604800, "a month": 2592000,
+		"five minutes in ms": 300000, "an hour in ms": 3600000, "a day in ms": 86400000, "a week in ms": 604800000,
+	}, func(t *testing.T, n *network, period time.Duration) {
 		ctx, m := t.Context(), n.manager()
-		periodic := recipes.Job{Manager: m, Name: "job", Period: 3600}
-		retained := recipes.Job{Manager: m, Name: "job", Retention: 3600}
-		for field, errs := range map[string][]error{
-			"Period": {
-				errOf(periodic.Run(ctx, fail)),
-				errOf(periodic.RunAt(ctx, time.Now(), fail)),
-				errOf(periodic.RunKey(ctx, "key", fail)),
-				errOf(every(3600, m).Do(ctx, fail)),
-			},
-			"Retention": {errOf(retained.RunAt(ctx, time.Now(), fail)), errOf(retained.RunKey(ctx, "key", fail))},
-		} {
-			for _, err := range errs {
-				requirelock.ConfigError(t, err, field, field+": missing unit; 3600 means")
-			}
+		periodic := recipes.Job{Manager: m, Name: "job", Period: period}
+		want := fmt.Sprintf("Period: missing unit; %d means", period)
+		requirelock.ConfigError(t, errOf(periodic.Run(ctx, fail)), "Period", want)
+		requirelock.ConfigError(t, errOf(every(period, m).Do(ctx, fail)), "Period", want)
+		n.wantKeys("")
+
+		scheduled := time.Now()
+		require.ErrorIs(t, errOf(periodic.RunAt(ctx, scheduled, fail)), errJob)
+		require.ErrorIs(t, errOf(periodic.RunKey(ctx, "key", fail)), errJob)
+		faketime.Sleep(time.Minute)
+		periodic.Manager = n.manager()
+		wantStart(t, false)(periodic.RunAt(ctx, scheduled, fail))
+		wantStart(t, false)(periodic.RunKey(ctx, "key", fail))
+	})
+}
+
+// A short or computed period is not taken for one without its unit.
+func TestPeriod_Short(t *testing.T) {
+	simulateEach(t, map[string]time.Duration{
+		"a third of a second": time.Second / 3, "a sixtieth of a second": time.Second / 60,
+		"1ms": time.Millisecond, "300ms": 300 * time.Millisecond, "just over a second": time.Second + 20,
+	}, func(t *testing.T, n *network, period time.Duration) {
+		ctx, m := t.Context(), n.manager()
+		require.ErrorIs(t, errOf(recipes.Job{Manager: m, Name: "job", Period: period}.Run(ctx, fail)), errJob)
+		if period > time.Millisecond { // else the mark of Once is too short for the clock drift
+			require.ErrorIs(t, errOf(every(period, m).Do(ctx, fail)), errJob)
 		}
+	})
+}
+
+// A retention without its unit is refused, unless a period keeps the mark.
+func TestRetention_MissingUnit(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		ctx := t.Context()
+		retained := recipes.Job{Manager: n.manager(), Name: "job", Retention: 3600}
+		const want = "Retention: missing unit; 3600 means"
+		requirelock.ConfigError(t, errOf(retained.RunAt(ctx, time.Now(), fail)), "Retention", want)
+		requirelock.ConfigError(t, errOf(retained.RunKey(ctx, "key", fail)), "Retention", want)
 		n.wantKeys("")
 
 		retained.Period = time.Hour

@@ -142,5 +142,19 @@ func CheckUnit(d time.Duration) error {
 	if d <= 0 || d >= minWithUnit {
 		return nil
 	}
+	return missingUnit(d)
+}
+
+// CheckPeriod is like [CheckUnit], but also recognizes the larger numbers that periods have. Minutes that are counted
+// in seconds or milliseconds give a multiple of 60. The rule does not suit a TTL, which is often computed.
+func CheckPeriod(d time.Duration) error {
+	countsMinutes := d%60 == 0 && d%time.Millisecond != 0
+	if d > 0 && d < time.Second && countsMinutes {
+		return missingUnit(d)
+	}
+	return CheckUnit(d)
+}
+
+func missingUnit(d time.Duration) error {
 	return fmt.Errorf("missing unit; %[1]d means %[1]v, so multiply it by a unit such as time.Second", d)
 }
