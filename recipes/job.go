@@ -65,6 +65,7 @@ type Job struct {
 	//
 	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. That is any period below
 	// 100µs, and a period below a second that is a multiple of 60ns but not of a millisecond.
+	// RunAt and RunKey take any period literally.
 	Period time.Duration
 
 	// Retention is how long a run is remembered, from the end of its period or from the first use of

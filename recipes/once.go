@@ -21,7 +21,7 @@ type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
 
-	// Period is the time between two runs. One that probably lacks its unit is an error; see [Job.Period].
+	// Period is the time between two triggers. One that probably lacks its unit is an error; see [Job.Period].
 	Period time.Duration
 
 	// MarkManager, if set, stores the marks instead of Manager, whose Margin may rule out a short mark.

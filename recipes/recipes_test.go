@@ -126,7 +126,7 @@ func TestRecipes_Permits(t *testing.T) {
 }
 
 // Run and Once refuse a period that was written as a number of seconds or milliseconds. RunAt and RunKey
-// do not depend on its length, and run once.
+// accept it, and run once for one time or key.
 func TestPeriod_MissingUnit(t *testing.T) {
 	simulateEach(t, map[string]time.Duration{
 		"ten seconds": 10, "an hour": 3600, "a week": 604800, "a month": 2592000,
