@@ -26,9 +26,8 @@ func Example_aioredlockAfter() {
 	}
 	defer m.Close(ctx)
 
-	pause := func(int) time.Duration { return 200 * time.Millisecond }
 	lock, err := m.Lock(ctx, "report", redlock.WithTTL(10*time.Second),
-		redlock.WithWait(900*time.Millisecond), redlock.WithBackoff(pause)) // covers aioredlock's 3 attempts
+		redlock.WithWait(900*time.Millisecond)) // covers aioredlock's 3 attempts
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -48,9 +48,8 @@ func Example_redsyncAfter() {
 	}
 	defer m.Close(ctx) // releases held locks and leaves the client open
 
-	pause := func(int) time.Duration { return 150 * time.Millisecond }
 	lock, err := m.Lock(ctx, "report", redlock.WithTTL(30*time.Second),
-		redlock.WithWait(8*time.Second), redlock.WithBackoff(pause)) // covers redsync's 32 attempts
+		redlock.WithWait(8*time.Second)) // covers redsync's 32 attempts
 	if err != nil {
 		log.Println("acquire failed:", err)
 		return

@@ -109,21 +109,30 @@ func TestPython_LongWork(t *testing.T) {
 	})
 }
 
-// A wait ends at its limit, and finds a release by Python within its retry delay.
+// A wait ends at its limit. It polls every 50 to 150 ms, and so finds a release by Python, unless it has a backoff.
 func TestPython_Wait(t *testing.T) {
 	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
-		const timeout, delay = 3 * time.Second, 100 * ms
-		ctx, pause := t.Context(), always(delay)
+		const timeout = 3 * time.Second
+		ctx := t.Context()
 		require.Equal(t, "acquired when free", p.pythonAcquires(), true)
 		start := time.Now()
 		_, err := m.Lock(ctx, name, redlock.WithWait(timeout))
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.Between(t, "the limited wait", time.Since(start), timeout, timeout+5*rtt)
 
-		start = time.Now()
-		time.AfterFunc(longWork, func() { p.node.Do("DEL", p.pythonKey) })
-		p.must(m.Lock(ctx, name, redlock.WithBackoff(pause)))
-		require.Between(t, "the wait for the release", time.Since(start), longWork, longWork+delay+5*rtt)
+		lateness := func(hold time.Duration, opts ...redlock.LockOption) time.Duration {
+			p.node.Set(p.pythonKey, "an ID", 0)
+			released := time.Now().Add(hold)
+			time.AfterFunc(hold, func() { p.node.Do("DEL", p.pythonKey) })
+			lock := p.must(m.Lock(ctx, name, opts...))
+			late := time.Since(released)
+			require.NoError(t, lock.Unlock(ctx))
+			return late
+		}
+		require.Between(t, "the first poll", lateness(10*ms), 40*ms, 140*ms+5*rtt)
+		require.Between(t, "the poll after long work", lateness(longWork), 0, 150*ms+5*rtt)
+		require.Between(t, "a short backoff", lateness(longWork, redlock.WithBackoff(always(10*ms))), 0, 10*ms+5*rtt)
+		require.Between(t, "a long backoff", lateness(100*ms, redlock.WithBackoff(always(500*ms))), 400*ms, 500*ms)
 	})
 }
 
@@ -139,6 +148,23 @@ func TestPython_ExpiringBlock(t *testing.T) {
 		}
 		require.ErrorIs(t, m.Do(ctx, name, work, redlock.WithTTL(ttl), redlock.WithMaxHold(ttl)), redlock.ErrExpired)
 		require.NoError(t, m.Do(ctx, name, work, redlock.WithMaxHold(ttl), redlock.WithIgnoreReleaseError()))
+	})
+}
+
+// A block that extends its lock works beyond the first TTL, and is canceled when the added time has passed too.
+func TestPython_ExtendingBlock(t *testing.T) {
+	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		const ttl = 5 * time.Second
+		ctx := t.Context()
+		lock := p.must(m.Lock(ctx, name, redlock.WithTTL(ttl)))
+		work := lock.Context(ctx)
+		require.NoError(t, lock.ExtendBy(ctx, ttl))
+		time.Sleep(ttl + ttl/2)
+		require.NoError(t, work.Err())
+		require.Equal(t, "acquired while held", p.pythonAcquires(), false)
+		time.Sleep(ttl)
+		require.ErrorIs(t, work.Err(), context.Canceled)
+		require.ErrorIs(t, lock.Unlock(ctx), redlock.ErrExpired)
 	})
 }
 
@@ -247,6 +273,8 @@ func TestPython_Page(t *testing.T) {
 		"Acquire without a wait": "WithAutoRenew",
 		"Take over a lock":       "WithAutoRenew",
 		"Add time":               "ExtendBy",
+
+		"Run a block that extends its lock": "ExtendBy",
 	} {
 		if !strings.Contains(equivalents[task], want) {
 			t.Errorf("the row %q has %q, want %s", task, equivalents[task], want)

@@ -61,13 +61,27 @@ func viaRedislock(ttl time.Duration, strategy func() redislock.RetryStrategy) pe
 	}
 }
 
-// A mapping is a row of a table of retries in docs/migrating.md, with values for its variables.
+// A mapping is a row of the table of retries in docs/migrating.md, with values for its variables.
 type mapping struct {
 	name  string
 	peer  peer
-	wait  time.Duration           // 0 for TryLock
-	pause func(int) time.Duration // nil for TryLock
-	hold  time.Duration           // long enough that the peer fails some of the concurrent requests
+	wait  time.Duration // 0 for TryLock
+	delay time.Duration // the peer's longest; 0 if there is no rollout, or no retry
+	hold  time.Duration // long enough that the peer fails some of the concurrent requests
+}
+
+// shortDelay is the delay below which a call needs other options during a rollout.
+const shortDelay = 200 * ms
+
+// options returns those of the migrated call.
+func (c mapping) options() []redlock.LockOption {
+	switch {
+	case c.delay == 0 || c.delay >= shortDelay:
+		return []redlock.LockOption{redlock.WithWait(c.wait)}
+	case c.delay < 100*ms:
+		return []redlock.LockOption{redlock.WithWait(c.wait), redlock.WithBackoff(always(c.delay))}
+	}
+	return []redlock.LockOption{redlock.WithWait(c.wait + 100*ms)}
 }
 
 func (c mapping) via(m *redlock.Manager) lockFunc {
@@ -76,19 +90,31 @@ func (c mapping) via(m *redlock.Manager) lockFunc {
 			lock, err := m.TryLock(ctx, key)
 			return lock.Unlock, err
 		}
-		lock, err := m.Lock(ctx, key, redlock.WithWait(c.wait), redlock.WithBackoff(c.pause))
+		lock, err := m.Lock(ctx, key, c.options()...)
 		return lock.Unlock, err
 	}
+}
+
+// duringAndAfterRollout repeats each mapping with a short delay as it is after the rollout.
+func duringAndAfterRollout(mappings []mapping) []mapping {
+	for _, c := range mappings {
+		if c.delay > 0 && c.delay < shortDelay {
+			c.name += " after the rollout"
+			c.delay = 0
+			mappings = append(mappings, c)
+		}
+	}
+	return mappings
 }
 
 func always(delay time.Duration) func(int) time.Duration {
 	return func(int) time.Duration { return delay }
 }
 
-// sum returns pause(1) + ... + pause(n).
-func sum(pause func(int) time.Duration, n int) (total time.Duration) {
+// sum returns f(1) + ... + f(n).
+func sum(f func(int) time.Duration, n int) (total time.Duration) {
 	for i := range n {
-		total += pause(i + 1)
+		total += f(i + 1)
 	}
 	return total
 }
@@ -99,7 +125,7 @@ func redsyncMappings() []mapping {
 			name:  fmt.Sprintf("WithTries(%d)", n),
 			peer:  viaRedsync(redsync.WithTries(n)),
 			wait:  time.Duration(n) * 250 * time.Millisecond,
-			pause: always(150 * time.Millisecond),
+			delay: 250 * ms,
 			hold:  hold,
 		}
 	}
@@ -108,23 +134,24 @@ func redsyncMappings() []mapping {
 			name:  fmt.Sprintf("WithRetryDelay(%v)", delay),
 			peer:  viaRedsync(redsync.WithTries(n), redsync.WithRetryDelay(delay)),
 			wait:  time.Duration(n) * (delay + 2*rtt),
-			pause: always(delay),
+			delay: delay,
 			hold:  hold,
 		}
 	}
 	const n = 6
 	f := func(attempt int) time.Duration { return time.Duration(attempt) * 40 * ms }
 	return []mapping{
-		{"defaults", viaRedsync(), 8 * time.Second, always(150 * time.Millisecond), 300 * ms},
-		{"WithTries(1)", viaRedsync(redsync.WithTries(1)), 0, nil, 70 * ms},
+		{"defaults", viaRedsync(), 8 * time.Second, 250 * ms, 300 * ms},
+		{"WithTries(1)", viaRedsync(redsync.WithTries(1)), 0, 0, 70 * ms},
 		tries(4, 70*ms),
 		fixed(8, 500*ms, 480*ms),
+		fixed(8, 100*ms, 90*ms),
 		fixed(16, ms, 10*ms), // the attempts take longer than the delays
 		{
 			name:  "WithRetryDelayFunc",
 			peer:  viaRedsync(redsync.WithTries(n), redsync.WithRetryDelayFunc(f)),
 			wait:  sum(f, n) + time.Duration(n)*2*rtt,
-			pause: func(attempt int) time.Duration { return f(attempt) },
+			delay: f(n - 1),
 			hold:  35 * ms,
 		},
 	}
@@ -139,53 +166,91 @@ func viaAioredlock(n int, lo, hi time.Duration) peer {
 
 func aioredlockMappings() []mapping {
 	const n, lo, hi = 10, 20 * ms, 60 * ms
-	pause := always(200 * time.Millisecond)
 	count := func(n int, hold time.Duration) mapping {
 		wait := time.Duration(n) * 300 * time.Millisecond
-		return mapping{fmt.Sprint("retry_count=", n), viaAioredlock(n, 100*ms, 300*ms), wait, pause, hold}
+		return mapping{fmt.Sprint("retry_count=", n), viaAioredlock(n, 100*ms, 300*ms), wait, 300 * ms, hold}
 	}
 	return []mapping{
-		{"aioredlock's defaults", viaAioredlock(3, 100*ms, 300*ms), 900 * time.Millisecond, pause, 70 * ms},
+		{"aioredlock's defaults", viaAioredlock(3, 100*ms, 300*ms), 900 * time.Millisecond, 300 * ms, 70 * ms},
 		count(30, 350*ms),
-		{"retry_delay_max", viaAioredlock(n, lo, hi), time.Duration(n) * (hi + rtt), always((lo + hi) / 2), 25 * ms},
+		{"retry_delay_max", viaAioredlock(n, lo, hi), time.Duration(n) * (hi + rtt), hi, 25 * ms},
 	}
 }
 
+// aioredlockPyGrowth is what aioredlock-py adds to its random delay after an attempt, counting from 1.
+func aioredlockPyGrowth(attempt int, lo, hi time.Duration) time.Duration {
+	return time.Duration(max(attempt-3, 0)) * (lo + hi) / 2
+}
+
+// viaAioredlockPy stands in for the Python library, which also sleeps after its last attempt.
+func viaAioredlockPy(n int, lo, hi time.Duration) peer {
+	return func(client *redis.Client) lockFunc {
+		unlock := func(ctx context.Context) error { return client.Del(ctx, key).Err() }
+		return func(ctx context.Context) (func(context.Context) error, error) {
+			for i := range n {
+				if acquired, err := client.SetNX(ctx, key, "an ID", time.Minute).Result(); acquired || err != nil {
+					return unlock, err
+				}
+				time.Sleep(aioredlockPyGrowth(i+1, lo, hi) + lo + rand.N(hi-lo))
+			}
+			return nil, errors.New("the block gets None")
+		}
+	}
+}
+
+func aioredlockPyMappings() []mapping {
+	row := func(n int, lo, hi, hold time.Duration) mapping {
+		return mapping{
+			name:  fmt.Sprint("retry_times=", n),
+			peer:  viaAioredlockPy(n, lo, hi),
+			wait:  time.Duration(n)*(hi+rtt) + time.Duration((n-2)*(n-3))*(lo+hi)/4,
+			delay: aioredlockPyGrowth(n, lo, hi) + hi,
+			hold:  hold,
+		}
+	}
+	defaults := row(10, 20*ms, 100*ms, 150*ms)
+	defaults.wait = 2700 * time.Millisecond
+	return []mapping{defaults, row(30, 20*ms, 100*ms, 1500*ms), row(6, 5*ms, 15*ms, 10*ms)}
+}
+
 func allMappings() []mapping {
-	return slices.Concat(redsyncMappings(), aioredlockMappings(), redislockMappings())
+	return slices.Concat(redsyncMappings(), aioredlockMappings(), aioredlockPyMappings(), redislockMappings())
 }
 
 func redislockMappings() []mapping {
 	const ttl, lo, hi = time.Second, 16 * ms, 128 * ms
 	type strategy struct {
-		create func() redislock.RetryStrategy
-		ttl    time.Duration
-		wait   time.Duration
-		pause  func(int) time.Duration
+		create  func() redislock.RetryStrategy
+		ttl     time.Duration
+		wait    time.Duration
+		delays  func(int) time.Duration
+		longest time.Duration
 	}
 	linear := func(delay, ttl time.Duration) strategy {
 		create := func() redislock.RetryStrategy { return redislock.LinearBackoff(delay) }
-		return strategy{create, ttl, ttl + delay, always(delay)}
+		return strategy{create, ttl, ttl + delay, always(delay), delay}
 	}
 	exponential := strategy{
-		create: func() redislock.RetryStrategy { return redislock.ExponentialBackoff(lo, hi) },
-		ttl:    ttl,
-		wait:   ttl + hi,
-		pause:  func(attempt int) time.Duration { return min(max(2*time.Millisecond<<min(attempt, 25), lo), hi) },
+		create:  func() redislock.RetryStrategy { return redislock.ExponentialBackoff(lo, hi) },
+		ttl:     ttl,
+		wait:    ttl + hi,
+		delays:  func(i int) time.Duration { return min(max(2*time.Millisecond<<min(i, 25), lo), hi) },
+		longest: hi,
 	}
 	limited := func(s strategy, n int) strategy {
 		create := func() redislock.RetryStrategy { return redislock.LimitRetry(s.create(), n) }
-		pause := s.pause
-		return strategy{create, s.ttl, min(s.wait, sum(pause, n+1)+time.Duration(n+1)*rtt), pause}
+		f := s.delays
+		return strategy{create, s.ttl, min(s.wait, sum(f, n+1)+time.Duration(n+1)*rtt), f, f(n)}
 	}
 	row := func(name string, s strategy, hold time.Duration) mapping {
-		return mapping{name, viaRedislock(s.ttl, s.create), s.wait, s.pause, hold}
+		return mapping{name, viaRedislock(s.ttl, s.create), s.wait, s.longest, hold}
 	}
 	return []mapping{
 		row("NoRetry", strategy{create: redislock.NoRetry, ttl: ttl}, 70*ms),
 		row("LinearBackoff", linear(100*ms, ttl), 90*ms),
 		row("ExponentialBackoff", exponential, 90*ms),
 		row("LimitRetry(1s)", limited(linear(time.Second, time.Minute), 10), 900*ms),
+		row("LimitRetry(100ms)", limited(linear(100*ms, time.Minute), 5), 90*ms),
 		row("LimitRetry(1ms)", limited(linear(ms, ttl), 15), 10*ms),
 		row("LimitRetry(beyond the TTL)", limited(linear(300*ms, ttl), 100), 90*ms),
 		row("LimitRetry(exponential)", limited(exponential, 7), 30*ms),
@@ -275,7 +340,7 @@ func forEachMapping(t *testing.T, mappings []mapping, test func(*testing.T, mapp
 // share a manager or not.
 func TestRetries_Contention(t *testing.T) {
 	t.Parallel()
-	forEachMapping(t, allMappings(), func(t *testing.T, c mapping) {
+	forEachMapping(t, duringAndAfterRollout(allMappings()), func(t *testing.T, c mapping) {
 		b := newBench(t)
 		m := b.manager()
 		peer := func() lockFunc { return c.peer(b.client) }
@@ -294,7 +359,7 @@ func TestRetries_Contention(t *testing.T) {
 // A migrated call waits for a holder at least as long as the peer does, and then returns ErrTaken.
 func TestRetries_Patience(t *testing.T) {
 	t.Parallel()
-	forEachMapping(t, allMappings(), func(t *testing.T, c mapping) {
+	forEachMapping(t, duringAndAfterRollout(allMappings()), func(t *testing.T, c mapping) {
 		b := newBench(t)
 		before, _ := b.patience(c.peer(b.client))
 		after, err := b.patience(c.via(b.manager()))
@@ -342,17 +407,15 @@ func TestRetries_Outage(t *testing.T) {
 	})
 }
 
-// The tables of retries have no mapping that this file does not test.
+// The table of retries has no mapping that this file does not test.
 func TestRetries_Page(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("retries_test.go")
 	require.NoError(t, err)
-	for _, head := range []string{"redsync retries", "aioredlock retries", "redislock retries"} {
-		for _, row := range pages.Rows(t, root, head) {
-			for _, span := range pages.Spans(row[1] + row[2]) {
-				if !strings.Contains(string(source), span) {
-					t.Errorf("%s is not tested", span)
-				}
+	for _, row := range pages.Rows(t, root, "Library", "Retries", "`wait`") {
+		for _, span := range pages.Spans(row[2]) {
+			if !strings.Contains(string(source), span) {
+				t.Errorf("%s is not tested", span)
 			}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // common declares the variables that the code in any column may use.
 const common = `
 	ctx context.Context, name, key, token, owner string, ttl, delay, timeout time.Duration,
-	n int, factor float64, pause func(int) time.Duration, err error, v any,
+	n int, factor float64, err error, v any,
 	work func(context.Context, *redlock.Lock) error,
 `
 
