@@ -145,6 +145,8 @@ func runShell(t *testing.T, line string) error {
 		line = strings.Replace(line, " -run ", " -list ", 1)
 	case program == "go install":
 		line = fmt.Sprintf(`export GOBIN=%q; %s && "$GOBIN"/redlock --help`, t.TempDir(), line)
+	case program == "go get": // TestInstall in test/release downloads the package
+		line = strings.Replace(line, "go get", "go list", 1)
 	case strings.HasPrefix(line, "REDLOCK_NODES="):
 		line += `; printf %s "$REDLOCK_NODES"`
 	case program != "go run":

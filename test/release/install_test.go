@@ -29,7 +29,7 @@ func TestInstall(t *testing.T) {
 	}
 	cache := t.TempDir() // shared, so that the dependencies are unpacked once
 
-	// The repository has only the checkout's tags: none before the first release. A nested module
+	// The repository has only the checkout's tags: possibly none. A nested module
 	// fails here if it uses API that its pinned root module lacks: run `make pin`.
 	t.Run("Unreleased", func(t *testing.T) {
 		repo := snapshot(t, cache)

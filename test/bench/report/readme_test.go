@@ -32,6 +32,33 @@ func TestREADME_Throughput(t *testing.T) {
 	}
 }
 
+// A lone caller loses what the README says: at most 0.1 ms for each cycle, to one digit, and with a distant server no
+// more than the benchmarks page can resolve.
+func TestREADME_LoneCaller(t *testing.T) {
+	t.Parallel()
+	_, onCluster := clusterThroughput(t)
+	var longest float64 // in milliseconds
+	for _, figures := range [][]bench.Figure{
+		bench.PublishedThroughput(t, root, 1, 1), bench.PublishedThroughput(t, root, 5, 1), onCluster,
+	} {
+		for i, speedup := range bench.Speedups(figures) {
+			cycle := 1000 / figures[i].Value
+			longest = max(longest, cycle*(1-speedup))
+		}
+	}
+	want := fmt.Sprintf("loses at most about %.1f ms for each cycle", longest)
+	if !strings.Contains(strings.Join(strings.Fields(pages.Read(t, root)[0].Text), " "), want) {
+		t.Errorf("README.md does not say %q", want)
+	}
+
+	const laterCalls = 1 // the index of that figure in a cell
+	distant := pages.Rows(t, root, "Servers", "redlock by URI", "redlock through a client", "redsync", "bsm/redislock")
+	for _, setUp := range []string{"1, TCP", "5, TLS"} {
+		latency := func(column int) float64 { return bench.Figures(t, distant, setUp, column, laterCalls)[0].Value }
+		require.Between(t, setUp+": the loss to redsync in ms", max(latency(1), latency(2))-latency(3), -1, 1)
+	}
+}
+
 // againstFastestPeer returns two cells for each comparison: redlock by URI, and through a client.
 func againstFastestPeer(comparisons ...[]bench.Figure) (cells string) {
 	for _, figures := range comparisons {
