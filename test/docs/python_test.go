@@ -154,15 +154,15 @@ func TestPython_ExpiringBlock(t *testing.T) {
 // A block that extends its lock works beyond the first TTL, and is canceled when the added time has passed too.
 func TestPython_ExtendingBlock(t *testing.T) {
 	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
-		const ttl = 5 * time.Second
+		const ttl, extra = 5 * time.Second, 10 * time.Second
 		ctx := t.Context()
 		lock := p.must(m.Lock(ctx, name, redlock.WithTTL(ttl)))
 		work := lock.Context(ctx)
-		require.NoError(t, lock.ExtendBy(ctx, ttl))
-		time.Sleep(ttl + ttl/2)
+		require.NoError(t, lock.ExtendBy(ctx, extra))
+		time.Sleep(ttl + extra - time.Second)
 		require.NoError(t, work.Err())
 		require.Equal(t, "acquired while held", p.pythonAcquires(), false)
-		time.Sleep(ttl)
+		time.Sleep(time.Second)
 		require.ErrorIs(t, work.Err(), context.Canceled)
 		require.ErrorIs(t, lock.Unlock(ctx), redlock.ErrExpired)
 	})

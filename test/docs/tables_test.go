@@ -16,7 +16,7 @@ import (
 
 // common declares the variables that the code in any column may use.
 const common = `
-	ctx context.Context, name, key, token, owner string, ttl, delay, timeout time.Duration,
+	ctx context.Context, name, key, token, owner string, ttl, extra, delay, timeout time.Duration,
 	n int, factor float64, err error, v any,
 	work func(context.Context, *redlock.Lock) error,
 `
