@@ -140,9 +140,9 @@ func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, e
 // While the other nodes form a majority, locking works despite a misconfigured node. Call Ping or read
 // the log to find it.
 //
-// Ping is for start-up, and not for a readiness probe. It fails while one node of three is a replica, and
-// passes on a server that is out of memory or lacks its replicas. To probe, acquire and release a resource
-// that is named after the process.
+// Ping is for start-up, and not for a readiness probe. It fails while one node of three is a replica, although
+// locking works, and it passes on a server that is out of memory or lacks its replicas. To probe, call
+// [Manager.TryLock] and Unlock for a resource that is named after the process, and count [ErrTaken] as ready.
 func (m *Manager) Ping(ctx context.Context) error {
 	if err := m.begin(); err != nil {
 		return err

@@ -2,6 +2,7 @@ package docs_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -13,6 +14,9 @@ import (
 // probe is the readiness probe that the guide advises.
 func probe(ctx context.Context, m *redlock.Manager) error {
 	lock, err := m.TryLock(ctx, "probe:web-1:815")
+	if errors.Is(err, redlock.ErrTaken) {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

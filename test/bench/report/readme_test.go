@@ -46,7 +46,7 @@ func TestREADME_LoneCaller(t *testing.T) {
 			longest = max(longest, cycle*(1-speedup))
 		}
 	}
-	want := fmt.Sprintf("loses at most about %.1f ms for each cycle", longest)
+	want := fmt.Sprintf("loses at most about %.1f ms for each of these cycles", longest)
 	if !strings.Contains(strings.Join(strings.Fields(pages.Read(t, root)[0].Text), " "), want) {
 		t.Errorf("README.md does not say %q", want)
 	}
