@@ -3,11 +3,14 @@ package docs_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
@@ -109,7 +112,7 @@ func TestPython_LongWork(t *testing.T) {
 	})
 }
 
-// A wait ends at its limit. It polls every 50 to 150 ms, and so finds a release by Python, unless it has a backoff.
+// A wait ends at its limit, and finds a release by Python at its next poll, or after its backoff if it has one.
 func TestPython_Wait(t *testing.T) {
 	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
 		const timeout = 3 * time.Second
@@ -129,10 +132,38 @@ func TestPython_Wait(t *testing.T) {
 			require.NoError(t, lock.Unlock(ctx))
 			return late
 		}
-		require.Between(t, "the first poll", lateness(10*ms), 40*ms, 140*ms+5*rtt)
 		require.Between(t, "the poll after long work", lateness(longWork), 0, 150*ms+5*rtt)
 		require.Between(t, "a short backoff", lateness(longWork, redlock.WithBackoff(always(10*ms))), 0, 10*ms+5*rtt)
 		require.Between(t, "a long backoff", lateness(100*ms, redlock.WithBackoff(always(500*ms))), 400*ms, 500*ms)
+	})
+}
+
+// A waiter polls the lock of another library every 50 to 150 ms.
+func TestPython_Polling(t *testing.T) {
+	besidePython(t, "redis-py", func(t *testing.T, p port, m *redlock.Manager, name string) {
+		require.Equal(t, "acquired when free", p.pythonAcquires(), true)
+		var mu sync.Mutex
+		var polls []time.Time // guarded by mu
+		// The attempts while the waiter joins the queue are no polls, so the record starts later.
+		time.AfterFunc(40*ms, func() {
+			p.node.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+				if slices.Contains(c.Args, p.pythonKey) {
+					mu.Lock()
+					defer mu.Unlock()
+					polls = append(polls, time.Now())
+				}
+				return fakeredis.Action{}
+			})
+		})
+		time.AfterFunc(longWork, func() { p.node.Do("DEL", p.pythonKey) })
+		p.must(m.Lock(t.Context(), name))
+
+		mu.Lock()
+		defer mu.Unlock()
+		require.Between(t, "polls", len(polls), int(longWork/(150*ms)), int(longWork/(50*ms)))
+		for i := range len(polls) - 1 {
+			require.Between(t, "the time between two polls", polls[i+1].Sub(polls[i]), 50*ms, 150*ms+5*rtt)
+		}
 	})
 }
 
