@@ -391,7 +391,8 @@ func TestUndocumented_RepeatedDialError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := fakeredis.NewNet()
 		server := network.Start(t, address)
-		client := newClient(t, network, redis.Options{})
+		// A pool repeats the error after as many failures as its size, whose default depends on the processors.
+		client := newClient(t, network, redis.Options{PoolSize: redis.DefaultPipelinePoolSize})
 		ping := func() error {
 			_, err := execOnce(t.Context(), client, [][]string{{"PING"}})
 			return err
