@@ -97,11 +97,12 @@ func TestGuard_NewDeployment(t *testing.T) {
 	down := 0
 	hooks := redlock.Hooks{NodeDown: func(redlock.NodeEvent) { down++ }}
 	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+		until := time.Now().Add(time.Minute)
 		_ = r.Ping(t.Context())
 		faketime.Advance(time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.ErrorContains(t, err, "quarantined until 2000-01-01")
+		require.ErrorContains(t, err, "quarantined until "+until.Format(time.DateTime))
 		if !strings.Contains(log.String(), "redlock: node is quarantined until ") || down != 3 {
 			t.Errorf("NodeDown was called %d times, want 3 and a warning about the quarantine in:\n%s", down, &log)
 		}
