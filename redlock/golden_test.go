@@ -26,7 +26,7 @@ func compareWithGolden(t *testing.T, file, got string) {
 	if *update {
 		require.NoError(t, os.WriteFile(file, []byte(got), 0o600))
 	}
-	want := strings.Split(strings.ReplaceAll(readFile(t, file), "\r\n", "\n"), "\n")
+	want := strings.Split(readFile(t, file), "\n")
 	for i, line := range strings.Split(got, "\n") {
 		if i >= len(want) || line != want[i] {
 			t.Fatalf("line %d of %s is now\n%s\nwant\n%s", i+1, file, line, want[min(i, len(want)-1)])
@@ -37,11 +37,12 @@ func compareWithGolden(t *testing.T, file, got string) {
 	}
 }
 
+// readFile returns the text of a file, with LF at the end of each line.
 func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)
-	return string(text)
+	return strings.ReplaceAll(string(text), "\r\n", "\n")
 }
 
 // linuxErrorTexts replaces the system's error texts with those of Linux.
