@@ -65,7 +65,7 @@ func TestFence_Increases(t *testing.T) {
 				node := r.nodes[rng.IntN(3)]
 				switch rng.IntN(6) {
 				case 0:
-					node.AdvanceClock(time.Duration(rng.IntN(int(2*time.Hour)))*2 - 2*time.Hour)
+					node.AdvanceClock(time.Duration(rng.Int64N(int64(2*time.Hour)))*2 - 2*time.Hour)
 				case 1:
 					node.SetDelay(time.Duration(rng.IntN(int(30*time.Millisecond))), 0)
 				case 2:

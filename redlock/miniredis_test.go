@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -100,6 +101,9 @@ func TestMiniredis_Lifecycle(t *testing.T) {
 // Fencing tokens grow, also across an expiry.
 func TestMiniredis_Fence(t *testing.T) {
 	t.Parallel()
+	if strconv.IntSize < 64 {
+		t.Skip("miniredis truncates the integers that a script returns to 32 bits")
+	}
 	onMiniredis(t, redlock.Config{}, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
 		var last uint64
 		for range 3 {

@@ -165,3 +165,26 @@ func wantNodes(t *testing.T, q *redlocktest.Quorum, want string) {
 	}
 	require.Equal(t, "nodes", strings.Join(got, " "), want)
 }
+
+// Fencing tokens and long TTLs keep their values, although they need more than 32 bits.
+func TestQuorum_LargeNumbers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const month = 30 * 24 * time.Hour
+		m := redlocktest.New(t, 1).Manager
+		requireTTL := func(want time.Duration) {
+			t.Helper()
+			state, err := m.Inspect(t.Context(), "a")
+			require.NoError(t, err)
+			require.Equal(t, "the TTL", state.Remaining, want)
+		}
+		lock, err := m.TryLock(t.Context(), "a", redlock.WithFence(), redlock.WithTTL(month))
+		require.NoError(t, err)
+		require.Equal(t, "Fence", lock.Fence(), uint64(time.Now().UnixMicro()))
+		requireTTL(month)
+		require.NoError(t, lock.Extend(t.Context(), 2*month))
+		requireTTL(2 * month)
+		_, err = m.TryLock(t.Context(), "a", redlock.WithTTL(3*month))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		requireTTL(2 * month)
+	})
+}

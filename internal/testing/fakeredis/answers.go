@@ -35,6 +35,11 @@ func (n *Node) answer(s *session, peer *server.Peer, name string, args []string)
 		return loadOwn(peer, args) || n.scriptExists(peer, args)
 	case "ASKING", "READONLY", "CLUSTER":
 		return n.cluster != nil && n.clusterCommand(s, peer, name, args)
+	case "SELECT": // miniredis replies
+		if db, err := strconv.Atoi(strings.Join(args, " ")); err == nil && db >= 0 {
+			s.db = db
+		}
+		return false
 	case "WAIT":
 		n.wait(s, peer, args)
 	default:

@@ -18,7 +18,7 @@ const maxLog = 1 << 14
 func (n *Node) execute(s *session, cmd Command) string {
 	n.tick()
 	n.current = s
-	n.commands.Dispatch(s.peer, append([]string{cmd.Name}, cmd.Args...))
+	n.dispatch(s.peer, append([]string{cmd.Name}, cmd.Args...))
 	n.current = nil
 	s.peer.Flush()
 	defer s.out.Reset()
@@ -30,7 +30,7 @@ func (n *Node) do(args ...string) string {
 	n.tick()
 	var out bytes.Buffer
 	peer := newPeer(&out)
-	n.commands.Dispatch(peer, args)
+	n.dispatch(peer, args)
 	peer.Flush()
 	return scriptError(out.String())
 }

@@ -183,9 +183,12 @@ func (in *interpreter) call(protected bool) int {
 	var out bytes.Buffer
 	peer := server.NewPeer(bufio.NewWriterSize(&out, 64))
 	peer.Ctx = in.peer.Ctx // the database
-	in.n.commands.Dispatch(peer, args)
+	in.n.dispatch(peer, args)
 	peer.Flush()
 	answer, err := server.ParseReply(bufio.NewReaderSize(&out, 64))
+	if err == nil && args[0] == "PTTL" {
+		answer = in.n.correctPTTL(args[1], answer)
+	}
 	in.Push(in.value(answer))
 	switch {
 	case err == nil:
@@ -203,6 +206,8 @@ func (in *interpreter) call(protected bool) int {
 func (in *interpreter) value(answer any) lua.LValue {
 	switch answer := answer.(type) {
 	case int:
+		return lua.LNumber(answer)
+	case int64:
 		return lua.LNumber(answer)
 	case string:
 		return lua.LString(answer)
@@ -222,7 +227,7 @@ func (in *interpreter) value(answer any) lua.LValue {
 func write(peer *server.Peer, value lua.LValue) {
 	switch value := value.(type) {
 	case lua.LNumber:
-		peer.WriteInt(int(value))
+		peer.WriteRaw(":" + strconv.FormatInt(int64(value), 10) + "\r\n") // a fencing token may not fit into an int
 	case lua.LString:
 		peer.WriteBulk(string(value))
 	case *lua.LTable:

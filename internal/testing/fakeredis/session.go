@@ -21,6 +21,7 @@ type session struct {
 	down          wire // to the client
 	name          string
 	authenticated bool
+	db            int
 	asking        bool     // the last command was ASKING
 	readOnly      bool     // it has sent READONLY
 	channels      []string // it has subscribed to
