@@ -17,6 +17,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/internal/loopback"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -122,15 +123,13 @@ func (q *quorum) wantFormsToLock(t *testing.T, db int, forms map[string]form) {
 // Every form of a node leads to its server and database.
 func TestConfig_NodeForms(t *testing.T) {
 	t.Parallel()
-	q := own(t, 3, servers.Options{Socket: true, Config: []string{"bind 127.0.0.1 ::1"}})
+	q := own(t, 3, servers.Options{Socket: true})
 	q.wantFormsToLock(t, 0, map[string]form{
-		"pair":         func(s *servers.Server) any { return []any{"localhost", s.Port} },
-		"IPv6 pair":    func(s *servers.Server) any { return []any{"::1", s.Port} },
-		"address":      func(s *servers.Server) any { return s.Addr },
-		"IPv6 address": func(s *servers.Server) any { return fmt.Sprintf("[::1]:%d", s.Port) },
-		"path":         func(s *servers.Server) any { return s.Socket },
-		"Addr":         func(s *servers.Server) any { return redlock.Addr("::1", s.Port) },
-		"Client":       func(s *servers.Server) any { return redlock.Client(s.Client) },
+		"pair":    func(s *servers.Server) any { return []any{"localhost", s.Port} },
+		"address": func(s *servers.Server) any { return s.Addr },
+		"path":    func(s *servers.Server) any { return s.Socket },
+		"Addr":    func(s *servers.Server) any { return redlock.Addr("127.0.0.1", s.Port) },
+		"Client":  func(s *servers.Server) any { return redlock.Client(s.Client) },
 	})
 	q.wantFormsToLock(t, 3, map[string]form{
 		"URI": func(s *servers.Server) any {
@@ -143,6 +142,16 @@ func TestConfig_NodeForms(t *testing.T) {
 		},
 		"mapping of a socket": func(s *servers.Server) any { return mapping{"socket": s.Socket, "db": 3} },
 		"Node":                func(s *servers.Server) any { return redlock.Node{Host: "localhost", Port: s.Port, DB: 3} },
+	})
+	t.Run("IPv6", func(t *testing.T) {
+		if !loopback.Has("::1") {
+			t.Skip("this machine has no IPv6 address ::1")
+		}
+		own(t, 3, servers.Options{Config: []string{"bind 127.0.0.1 ::1"}}).wantFormsToLock(t, 0, map[string]form{
+			"pair":    func(s *servers.Server) any { return []any{"::1", s.Port} },
+			"address": func(s *servers.Server) any { return fmt.Sprintf("[::1]:%d", s.Port) },
+			"Addr":    func(s *servers.Server) any { return redlock.Addr("::1", s.Port) },
+		})
 	})
 }
 

@@ -61,3 +61,14 @@ func takeBlock() {
 
 // Addr is port with the loopback address before it.
 func Addr(port int) string { return net.JoinHostPort(Host, strconv.Itoa(port)) }
+
+// Has reports whether this machine has the loopback address host. Many containers lack ::1, and macOS has
+// only that and [Host].
+func Has(host string) bool {
+	ln, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return false
+	}
+	_ = ln.Close()
+	return true
+}
