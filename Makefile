@@ -1,6 +1,9 @@
 # Works with GNU make 3.81 and bash 3.2, as macOS has them.
 SHELL := /bin/bash
 
+# With it, cd could leave the checkout.
+unexport CDPATH
+
 GO ?= go
 
 # A number of inputs, because Go 1.26 sometimes reports the end of a duration as a failure.
@@ -11,8 +14,9 @@ FUZZ_FLAG = -fuzz
 # The others omit the flag, so that they share the cache with go run, go test and editors.
 test-all controls bench-check bench-waiting: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
-BIN := $(CURDIR)/.bin
-GOLANGCI_LINT := $(BIN)/golangci-lint-v2.15.0
+# BIN is quoted for the shell, because the path of the checkout may contain any character. A target cannot use it.
+BIN := '$(subst ','\'',$(CURDIR))/.bin'
+GOLANGCI_LINT := golangci-lint-v2.15.0
 
 # Users import or install every module outside test and examples. See "Modules" in CONTRIBUTING.md.
 # The adapters and the command are modules so that users of the library do not inherit their dependencies.
@@ -105,7 +109,7 @@ newest-gocron:
 	$(GO) test -modfile $(BIN)/gocron.mod -mod=mod -count=1 ./...
 
 newest-redis: servers
-	@for module in . test; do \
+	@mkdir -p $(BIN) && for module in . test; do \
 		cp $$module/go.mod $(BIN)/newest.mod && cp $$module/go.sum $(BIN)/newest.sum && \
 		$(GO) -C $$module get -modfile $(BIN)/newest.mod github.com/redis/go-redis/v9@latest && \
 		$(GO) -C $$module test -modfile $(BIN)/newest.mod -mod=mod -count=1 -tags full $(ON_SERVERS) \
@@ -139,7 +143,7 @@ postgresql: ## Unpack PostgreSQL under .bin unless it is installed
 	@command -v postgres >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || \
 		scripts/servers.sh postgresql
 
-lint: $(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities, and report old pins
+lint: .bin/$(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities, and report old pins
 	@status=0; \
 	unformatted=$$(gofmt -l */); \
 	[ -z "$$unformatted" ] || { echo "not gofmt-ed: $$unformatted"; status=1; }; \
@@ -147,7 +151,7 @@ lint: $(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and k
 	for module in $(MODULES); do \
 		echo "lint $$module"; \
 		(cd $$module && $(GO) vet ./...) || status=1; \
-		(cd $$module && $(GOLANGCI_LINT) run ./...) || status=1; \
+		(cd $$module && $(BIN)/$(GOLANGCI_LINT) run ./...) || status=1; \
 	done; \
 	exit $$status
 
@@ -237,13 +241,13 @@ cross: ## Build what users import for every system that it supports
 clean: ## Remove containers of killed test runs, and the tools and servers in .bin
 	@containers=$$(docker ps -aq --filter label=org.redlock.test 2>/dev/null); \
 	[ -z "$$containers" ] || docker rm -f $$containers
-	rm -rf $(BIN)
+	rm -rf .bin
 
 counts:
 	@cd test && $(GO) build -o $(BIN)/counts ./internal/counts
 
 # Optimising the linters takes longer than they run.
-$(GOLANGCI_LINT):
+.bin/$(GOLANGCI_LINT):
 	GOBIN=$(BIN) $(GO) install $(foreach tree,github.com honnef.co,-gcflags='$(tree)/...=-N -l -dwarf=false') \
 		github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 	mv $(BIN)/golangci-lint $@

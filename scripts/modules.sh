@@ -8,6 +8,7 @@
 # The root module is read from this repository, so its commits and tags need not be pushed.
 # Works with bash 3.2.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "$0")/.."
 . scripts/tags.sh
 

@@ -7,6 +7,7 @@
 # an untagged commit, it outranks every older tag. Then the nested modules in PUBLISHED are tagged.
 # Works with bash 3.2.
 set -euo pipefail
+unset CDPATH
 cd "$(dirname "$0")/.."
 . scripts/tags.sh
 

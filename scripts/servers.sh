@@ -8,6 +8,7 @@
 # programs end up in .bin/servers/NAME/bin. Each server brings the libraries and the
 # dynamic loader of its own Debian release, so it does not depend on the host's release.
 set -euo pipefail
+unset CDPATH
 
 bin=$(cd "$(dirname "$0")/.." && pwd -P)/.bin
 keyring=/usr/share/keyrings/debian-archive-keyring.gpg

@@ -6,6 +6,7 @@
 #
 # Arguments, if any, are the patches to run. Works with bash 3.2.
 set -euo pipefail
+unset CDPATH
 
 GO=${GO:-go}
 TIMEOUT=${TIMEOUT:-120s} # for the tests of one patch, or of all where nothing is patched
