@@ -229,12 +229,13 @@ bench-waiting: redis ## Compare contended locks and saturated semaphores with th
 controls: ## Break the library in known ways, and check that the tests fail
 	test/controls/run.sh
 
-cross: ## Build what users import for every system that it supports
+cross: ## Compile the published modules and their tests for every supported system
 	@for target in linux/amd64 linux/arm64 linux/386 darwin/amd64 darwin/arm64 \
 		windows/amd64 windows/arm64 windows/386; do \
 		echo "build $$target"; \
+		export CGO_ENABLED=0 GOOS=$${target%/*} GOARCH=$${target#*/}; \
 		for module in $(PUBLISHED); do \
-			(cd $$module && CGO_ENABLED=0 GOOS=$${target%/*} GOARCH=$${target#*/} $(GO) build -o /dev/null ./...) || exit 1; \
+			(cd $$module && $(GO) build -o /dev/null ./... && $(GO) test -c -vet=off -o /dev/null ./... >/dev/null) || exit 1; \
 		done; \
 	done
 
