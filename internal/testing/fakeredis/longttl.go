@@ -14,18 +14,23 @@ import (
 // a job's mark can last longer. The workaround runs on every system, so that ordinary test runs cover it.
 const maxMillis = math.MaxInt32
 
-// dispatch passes a command to miniredis. It passes a long TTL as maxMillis, and then corrects the key's TTL.
+// dispatch passes a command to miniredis. It replaces a long TTL with a stand-in, and then corrects the key's TTL.
 func (n *Node) dispatch(peer *server.Peer, command []string) {
 	i, millis := findTTL(command)
 	if millis <= maxMillis {
 		n.commands.Dispatch(peer, command)
 		return
 	}
+	db, key := n.selectedDB(), command[1]
+	standIn := maxMillis * time.Millisecond
+	if db.TTL(key) == standIn { // only a command that succeeds may leave it
+		standIn -= time.Millisecond
+	}
 	sent := command[i]
-	command[i] = strconv.Itoa(maxMillis)
+	command[i] = strconv.FormatInt(standIn.Milliseconds(), 10)
 	n.commands.Dispatch(peer, command)
 	command[i] = sent // the log of commands shares the slice
-	if db, key := n.selectedDB(), command[1]; db.TTL(key) == maxMillis*time.Millisecond {
+	if db.TTL(key) == standIn {
 		db.SetTTL(key, time.Duration(millis)*time.Millisecond)
 	}
 }
