@@ -30,6 +30,11 @@ func (b *bed) command(line string) *exec.Cmd {
 	cmd := exec.CommandContext(b.Context(), "sh", "-c", "exec "+line)
 	cmd.Dir = b.dir
 	cmd.Env = []string{"PATH=" + binDir + ":" + os.Getenv("PATH"), "REDLOCK_NODES=" + b.nodes, "HOME=" + b.dir}
+	for _, name := range []string{"TZ", "GOMAXPROCS"} { // they imitate another machine
+		if value, set := os.LookupEnv(name); set {
+			cmd.Env = append(cmd.Env, name+"="+value)
+		}
+	}
 	return cmd
 }
 
