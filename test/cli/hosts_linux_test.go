@@ -2,12 +2,17 @@
 
 package cli_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/redlock-go/redlock/test/internal/loopback"
+)
 
 // A host name is refused if it lists several masters whose addresses have an IPv6 zone. Only a hosts file can
 // give them one, so the servers and the command have their own namespaces. The test runs alone, because a
 // manager waits only briefly for the other addresses.
 func TestHosts_IPv6Zone(t *testing.T) {
+	loopback.NeedIPv6(t)
 	b := newSerialBed(t, 0)
 	b.write("hosts", "fe80::1%lo one both\nfe80::2%lo both\n")
 	b.write("script", `mount --bind hosts /etc/hosts

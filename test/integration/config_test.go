@@ -144,9 +144,7 @@ func TestConfig_NodeForms(t *testing.T) {
 		"Node":                func(s *servers.Server) any { return redlock.Node{Host: "localhost", Port: s.Port, DB: 3} },
 	})
 	t.Run("IPv6", func(t *testing.T) {
-		if !loopback.Has("::1") {
-			t.Skip("this machine has no IPv6 address ::1")
-		}
+		loopback.NeedIPv6(t)
 		own(t, 3, servers.Options{Config: []string{"bind 127.0.0.1 ::1"}}).wantFormsToLock(t, 0, map[string]form{
 			"pair":    func(s *servers.Server) any { return []any{"::1", s.Port} },
 			"address": func(s *servers.Server) any { return fmt.Sprintf("[::1]:%d", s.Port) },

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"testing"
 )
 
 // Host is the only address that tests listen on.
@@ -71,4 +72,12 @@ func Has(host string) bool {
 	}
 	_ = ln.Close()
 	return true
+}
+
+// NeedIPv6 skips the test on a machine without IPv6.
+func NeedIPv6(tb testing.TB) {
+	tb.Helper()
+	if !Has("::1") {
+		tb.Skip("this machine has no IPv6 address ::1")
+	}
 }
