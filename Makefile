@@ -14,7 +14,8 @@ FUZZ_FLAG = -fuzz
 # The others omit the flag, so that they share the cache with go run, go test and editors.
 test-all controls bench-check bench-waiting: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
-# BIN is quoted for the shell, because the path of the checkout may contain any character. A target cannot use it.
+# BIN is quoted for the shell, because the path of the checkout may contain spaces and quotes.
+# It therefore cannot be part of the name of a target.
 BIN := '$(subst ','\'',$(CURDIR))/.bin'
 GOLANGCI_LINT := golangci-lint-v2.15.0
 

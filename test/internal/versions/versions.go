@@ -31,7 +31,7 @@ const (
 	WithHolderNames  = "7a2605bca1b5ec8e71dd1d14fe388edb26698ddd" // the error for a taken lock names its holder
 	WithBusyProcess  = "cd3d0ae9da97eed9c7a81b9bdfbaf9ffb494946b" // a busy process or pool is not taken for an outage
 	WithUnitCheck    = "1159c33586b67d0102c468e57953ba3de55a4a22" // a duration that lacks its unit is refused
-	WithPeriodCheck  = "b44c30aa9fee176f267d9cd528e0c0f25afc9146" // so is a period in seconds or milliseconds
+	WithPeriodCheck  = "b44c30aa9fee176f267d9cd528e0c0f25afc9146" // a period such as 86400000 is refused
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
