@@ -26,11 +26,16 @@ func (g *Group) members() []*redlock.Lock {
 }
 
 // LockAll acquires all resources, waiting for their holders, or returns an error of
-// [redlock.Manager.Lock] and holds none. Duplicate names count once. Free resources take one round trip.
+// [redlock.Manager.Lock] and holds none. Duplicate names count once. If the call may wait, free resources take
+// one round trip.
 //
 // While it waits for a resource, LockAll holds only those that sort before it, so calls with
 // overlapping sets cannot deadlock. The options apply to each lock, including [redlock.WithWait];
 // use ctx to limit the whole call. If a lock ends during the wait, LockAll returns its Err.
+//
+// With a wait of 0, LockAll acquires the first 16 resources one at a time, so that one of several simultaneous
+// calls gets a free set. That takes a round trip for each, and about 30 in all for 1,000 resources. Calls with
+// larger sets can still all fail with [redlock.ErrTaken], and so can calls that wait with a limit on the attempts.
 func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts ...redlock.LockOption) (*Group, error) {
 	if len(resources) == 0 {
 		return nil, invalid("resources", "must not be empty")
@@ -58,6 +63,10 @@ func (g *Group) giveUp(ctx context.Context, cause error) error {
 	return cause
 }
 
+// unbatchedWithoutWait is how many resources a call that cannot wait acquires one at a time. Simultaneous batches
+// can each win a part of a set, and then all fail.
+const unbatchedWithoutWait = 16
+
 // acquire adds the resources to the group, in order.
 func (g *Group) acquire(ctx context.Context, m *redlock.Manager, resources []string, opts []redlock.LockOption) error {
 	borrowed, cancelBorrowed := cancellation.Borrow(ctx) // a loss ends the wait on another goroutine
@@ -67,6 +76,9 @@ func (g *Group) acquire(ctx context.Context, m *redlock.Manager, resources []str
 	watched := 0 // the number of locks whose end cancels waiting
 	// A batch that meets a holder is wasted. After several in a row, more and more resources get none.
 	wasted, unbatched := 0, 0
+	if wait, given := redlock.WaitLimit(opts...); given && wait == 0 {
+		unbatched = unbatchedWithoutWait
+	}
 	for batch := len(resources); len(g.locks) < len(resources); {
 		if unbatched == 0 {
 			missing := resources[len(g.locks):]

@@ -3,6 +3,7 @@ package recipes_test
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"runtime"
 	"strings"
 	"testing"
@@ -35,6 +36,80 @@ func TestLockAll_Free(t *testing.T) {
 		require.NoError(t, g.Locks()[3].Unlock(t.Context()))
 		require.NoError(t, g.Unlock(t.Context()))
 		n.wantKeys("")
+	})
+}
+
+func numbered(prefix string, count int) (names []string) {
+	for i := range count {
+		names = append(names, fmt.Sprintf("%s%04d", prefix, i))
+	}
+	return names
+}
+
+// Of simultaneous calls that do not wait, exactly one gets a free set, also if their sets only overlap.
+func TestLockAll_Simultaneous(t *testing.T) {
+	type contest struct{ callers, managers, own, common int }
+	simulateEach(t, map[string]contest{
+		"one manager":  {callers: 2, managers: 1, common: 4},
+		"two managers": {callers: 2, managers: 2, common: 4},
+		"own cart":     {callers: 2, managers: 2, own: 1, common: 3},
+		"sixteen":      {callers: 2, managers: 2, own: 13, common: 3},
+		"crowd":        {callers: 12, managers: 3, own: 1, common: 3},
+	}, func(t *testing.T, n *network, c contest) {
+		var managers []*redlock.Manager
+		for range c.managers {
+			managers = append(managers, n.manager())
+		}
+		book := func(context.Context, *recipes.Group) error {
+			faketime.Sleep(time.Second)
+			return nil
+		}
+		for range 20 {
+			var calls []<-chan error
+			for i := range c.callers {
+				set := append(numbered(fmt.Sprint("cart", i, ":"), c.own), numbered("seat", c.common)...)
+				calls = append(calls, background(func() error {
+					return recipes.DoAll(unhurried{t.Context()}, managers[i%c.managers], set, book, redlock.WithWait(0))
+				}))
+			}
+			winners := 0
+			for _, call := range calls {
+				if err := <-call; err == nil {
+					winners++
+				} else {
+					require.ErrorIs(t, err, redlock.ErrTaken)
+				}
+			}
+			require.Equal(t, "winners", winners, 1)
+			n.wantKeys("")
+		}
+	})
+}
+
+// An unhurried context delays each caller of Err at random, so that concurrent batches interleave on any machine.
+type unhurried struct{ context.Context }
+
+func (c unhurried) Err() error {
+	faketime.Sleep(rand.N(roundTrip / 10))
+	return c.Context.Err()
+}
+
+// Only a call that cannot wait takes more than one round trip for free resources.
+func TestLockAll_RoundTrips(t *testing.T) {
+	type call struct {
+		resources  int
+		wait, want time.Duration
+	}
+	simulateEach(t, map[string]call{
+		"small":   {4, 0, 4 * roundTrip},
+		"large":   {1000, 0, 26 * roundTrip},
+		"waiting": {100, time.Second, roundTrip},
+	}, func(t *testing.T, n *network, c call) {
+		m := n.manager()
+		require.NoError(t, m.Ping(t.Context()))
+		start := time.Now()
+		require.NoError(t, errOf(recipes.LockAll(t.Context(), m, numbered("r", c.resources), redlock.WithWait(c.wait))))
+		require.Equal(t, "duration", time.Since(start), c.want)
 	})
 }
 
