@@ -3,11 +3,15 @@ package redlock
 import (
 	"context"
 	"errors"
+	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unsafe"
 
 	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
@@ -64,5 +68,43 @@ func TestDrift_LateTimer(t *testing.T) {
 			t.Errorf("%s: error = %v and context error = %v, want ErrExpired and Canceled", name, err, ctx.Err())
 		}
 		require.NoError(t, m.Close(t.Context()))
+	}
+}
+
+// suspend has the effect on l of a machine that sleeps for d. Fake time has only one clock, so it moves the
+// readings of the wall clock that the lock and its timer have stored.
+func suspend(l *Lock, d time.Duration) {
+	l.lease.mu.Lock()
+	l.lease.until = l.lease.until.Add(-d)
+	l.lease.mu.Unlock()
+	timer := l.m.scheduler.timerOf(l)
+	field := reflect.ValueOf(timer).Elem().FieldByName("clock").FieldByName("wallStart")
+	wallStart := (*time.Time)(field.Addr().UnsafePointer())
+	*wallStart = wallStart.Add(-d)
+	timer.HasItems() // its mutex orders that write before the next read
+}
+
+// Done and the contexts end within a second after a machine has slept past the validity, although nobody calls Valid.
+func TestDrift_Suspended(t *testing.T) {
+	t.Parallel()
+	for _, autoRenew := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			network := fakeredis.NewNet()
+			server := network.Start(t, "10.0.0.1:6379")
+			nodes := []Node{{Host: server.Address(), Dialer: network.DialContext}}
+			m, err := New(Config{Nodes: nodes, TTL: 90 * time.Second, AutoRenew: autoRenew})
+			require.NoError(t, err)
+			defer m.Close(t.Context())
+			l, err := m.Lock(t.Context(), "a")
+			require.NoError(t, err)
+			ctx, done := l.Context(t.Context()), l.Done()
+			faketime.Advance(time.Second)
+
+			suspend(l, time.Hour)
+			woke := time.Now()
+			<-done
+			require.Between(t, "the time until Done", time.Since(woke), 0, time.Second)
+			require.ErrorIs(t, context.Cause(ctx), ErrExpired)
+		})
 	}
 }

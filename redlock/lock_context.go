@@ -7,7 +7,8 @@ import (
 )
 
 // Done returns a channel that is closed when the lock ends. A local timer closes it at
-// [Lock.Until] at the latest, even if no node is reachable.
+// [Lock.Until] at the latest, even if no node is reachable. If the machine is suspended past that
+// time, the channel is closed, and the lock's contexts are canceled, within about a second of waking.
 func (l *Lock) Done() <-chan struct{} {
 	if l.isZero() {
 		return l.Context(context.Background()).Done()

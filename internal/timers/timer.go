@@ -15,6 +15,9 @@ const (
 
 	// hastenPace separates the items that are brought forward, which limits them to 10,000 a second.
 	hastenPace = 100 * time.Microsecond
+
+	// maxSleep limits how late an item is after the machine has been suspended, which stops the runtime's timers.
+	maxSleep = time.Second
 )
 
 // A Slot is an item's place in a [Timer], whose mutex guards it. The item stores it, and starts with the zero value.
@@ -24,11 +27,14 @@ type Slot struct {
 }
 
 // A Timer calls a function for each of its items when that is due. It is safe for concurrent use.
+//
+// Time during which the machine was suspended counts. The timer notices it within a second, and also counts it
+// for the items that were set since the machine woke, which are therefore due early.
 type Timer[T comparable] struct {
-	epoch time.Time // times are stored as offsets from it
 	onDue func(T)
 
 	mu           sync.Mutex // guards the fields below
+	clock        clock
 	heap         itemHeap[T]
 	timer        *time.Timer
 	firesAt      time.Duration // 0 if the timer is not set
@@ -37,14 +43,14 @@ type Timer[T comparable] struct {
 
 // New returns a timer without items. It removes an item that is due, and then calls onDue, which must not block.
 func New[T comparable](slotOf func(T) *Slot, onDue func(T)) *Timer[T] {
-	return &Timer[T]{epoch: time.Now(), onDue: onDue, heap: itemHeap[T]{slotOf: slotOf}}
+	return &Timer[T]{onDue: onDue, clock: newClock(), heap: itemHeap[T]{slotOf: slotOf}}
 }
 
 // Set makes item due after d, replacing its previous time. A long d is shortened by up to 10ms.
 func (t *Timer[T]) Set(item T, d time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := time.Since(t.epoch)
+	now := t.clock.now()
 	dueAt := now + d
 	if d > 50*slack {
 		dueAt = dueAt.Truncate(slack)
@@ -60,14 +66,19 @@ func (t *Timer[T]) setLocked(item T, now, dueAt time.Duration) {
 	} else {
 		heap.Push(&t.heap, item)
 	}
-	if t.firesAt != 0 && t.firesAt <= dueAt {
-		return
+	if t.firesAt == 0 || dueAt < t.firesAt {
+		t.sleepLocked(now, dueAt)
 	}
-	t.firesAt = dueAt
+}
+
+// sleepLocked sets the runtime's timer for dueAt, or for maxSleep if that ends sooner.
+func (t *Timer[T]) sleepLocked(now, dueAt time.Duration) {
+	d := min(dueAt-now, maxSleep)
+	t.firesAt = now + d
 	if t.timer == nil {
-		t.timer = time.AfterFunc(dueAt-now, t.run)
+		t.timer = time.AfterFunc(d, t.run)
 	} else {
-		t.timer.Reset(dueAt - now)
+		t.timer.Reset(d)
 	}
 }
 
@@ -77,7 +88,7 @@ func (t *Timer[T]) setLocked(item T, now, dueAt time.Duration) {
 func (t *Timer[T]) Hasten(item T, d time.Duration, allowed func(T) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	now := time.Since(t.epoch)
+	now := t.clock.now()
 	paced := max(t.lastHastened, now) + hastenPace
 	setForLater := t.heap.contains(item) && paced+d < t.heap.slotOf(item).dueAt
 	if setForLater && allowed(item) {
@@ -119,6 +130,9 @@ func (t *Timer[T]) Stop() {
 }
 
 func (t *Timer[T]) run() {
+	t.mu.Lock()
+	t.clock.catchUp()
+	t.mu.Unlock()
 	for item, due := t.popDue(); due; item, due = t.popDue() {
 		t.onDue(item)
 	}
@@ -133,9 +147,8 @@ func (t *Timer[T]) popDue() (item T, due bool) {
 		return item, false
 	}
 	next := t.heap.slot(0).dueAt
-	if wait := next - time.Since(t.epoch); wait > 0 {
-		t.firesAt = next
-		t.timer.Reset(wait)
+	if now := t.clock.now(); now < next {
+		t.sleepLocked(now, next)
 		return item, false
 	}
 	return heap.Pop(&t.heap).(T), true

@@ -83,3 +83,51 @@ func TestTimer_Stop(t *testing.T) {
 		require.Equal(t, "the item after Stop", after.firedAfter(), 0)
 	})
 }
+
+// moveWallClock has the effect of a wall clock that jumps by d, which fake time cannot do.
+func moveWallClock(timer *Timer[*item], d time.Duration) {
+	timer.mu.Lock()
+	defer timer.mu.Unlock()
+	timer.clock.wallStart = timer.clock.wallStart.Add(-d)
+}
+
+// Each jump ahead of the wall clock counts, within a second. A jump back delays nothing.
+func TestTimer_WallClock(t *testing.T) {
+	for name, c := range map[string]struct {
+		jumps []time.Duration // one every 10s
+		want  time.Duration
+	}{
+		"long sleep":          {[]time.Duration{time.Hour}, 11 * time.Second},
+		"short sleeps":        {[]time.Duration{5 * time.Second, 15 * time.Second}, 70 * time.Second},
+		"set back":            {[]time.Duration{-time.Hour}, 90 * time.Second},
+		"set back, and sleep": {[]time.Duration{-time.Hour, 2 * time.Minute}, 21 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			timer := newTimer()
+			var before, after item
+			timer.Set(&before, 90*time.Second)
+			for _, jump := range c.jumps {
+				faketime.Advance(10 * time.Second)
+				moveWallClock(timer, jump)
+			}
+			faketime.Advance(2*time.Minute - time.Duration(len(c.jumps))*10*time.Second)
+			require.Equal(t, name+": the item from before", before.firedAfter(), c.want)
+
+			timer.Set(&after, time.Minute)
+			faketime.Advance(time.Hour)
+			require.Equal(t, name+": a later item", after.firedAfter(), 3*time.Minute)
+		})
+	}
+}
+
+// A timer without items stops waking.
+func TestTimer_Idle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		timer := newTimer()
+		var removed item
+		timer.Set(&removed, time.Hour)
+		timer.Remove(&removed)
+		faketime.Advance(maxSleep)
+		require.Equal(t, "the runtime's timer is set", timer.timer.Stop(), false)
+	})
+}
