@@ -123,10 +123,16 @@ func IsTimeout(err error) bool {
 	return ok && network.Timeout()
 }
 
+// The errors of Winsock for a reset. Package syscall has them only on Windows, where they do not match ECONNRESET.
+const (
+	wsaConnAborted = syscall.Errno(10053)
+	wsaConnReset   = syscall.Errno(10054)
+)
+
 // IsDisconnect reports whether the server has closed the connection.
 func IsDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
-		errors.Is(err, io.ErrClosedPipe)
+		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, wsaConnAborted) || errors.Is(err, wsaConnReset)
 }
 
 // IsDialError reports whether err occurred before the server was reached.
