@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync/atomic"
 )
@@ -76,9 +77,13 @@ func rereadPair(
 	}
 }
 
-// absolute returns a name that stays valid when the process changes its directory. Unlike [filepath.Abs], it
-// keeps "..", which may follow a symbolic link.
+// absolute returns a name that stays valid when the process changes its directory. On Unix, it keeps "..",
+// which may follow a symbolic link, and which [filepath.Abs] would remove.
 func absolute(filename string) string {
+	if runtime.GOOS == "windows" { // a name such as /certs/a.pem is relative to the drive, and not to the directory
+		full, _ := filepath.Abs(filename)
+		return cmp.Or(full, filename)
+	}
 	dir, err := os.Getwd()
 	if err != nil || filepath.IsAbs(filename) {
 		return filename

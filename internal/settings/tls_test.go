@@ -63,16 +63,28 @@ func writePair(t *testing.T, file string, pair tls.Certificate) {
 // A renewed certificate is found after the process has changed its directory. It is not sent to a server that
 // asks for another CA, which may accept a client without one.
 func TestTLS_GetClientCertificate(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "both.pem")
+	for kind, name := range map[string]string{
+		"relative":        "both.pem",
+		"absolute":        file,
+		"without a drive": strings.TrimPrefix(file, filepath.VolumeName(file)),
+	} {
+		t.Run(kind, func(t *testing.T) { testRenewedCertificate(t, dir, name) })
+	}
+}
+
+// testRenewedCertificate configures the file both.pem in dir by the given name.
+func testRenewedCertificate(t *testing.T, dir, name string) {
 	server := httptest.NewTLSServer(nil)
 	server.Close()
 	pair := server.TLS.Certificates[0]
-	dir := t.TempDir()
 	t.Chdir(dir)
 	writePair(t, "both.pem", pair)
-	n, err := ParseNode("rediss://h?ssl_certfile=both.pem", "node")
+	n, err := ParseNode("rediss://h?ssl_certfile="+url.QueryEscape(name), "node")
 	require.NoError(t, err)
 
-	t.Chdir(t.TempDir())
+	t.Chdir(filepath.Dir(dir))
 	pair.Certificate = append(pair.Certificate, pair.Certificate[0])
 	writePair(t, filepath.Join(dir, "both.pem"), pair)
 	request := &tls.CertificateRequestInfo{
