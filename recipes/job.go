@@ -63,8 +63,7 @@ type Job struct {
 	// Period divides time into runs, as [time.Time.Truncate] does: days start at midnight UTC, and
 	// weeks on Monday. Run requires it. Jobs with one Name and different periods have separate runs.
 	//
-	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. That is any period below
-	// 100µs, and a period below a second that is a multiple of 60ns but not of a millisecond.
+	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. The check is not complete.
 	// RunAt and RunKey take any period literally.
 	Period time.Duration
 
@@ -72,6 +71,8 @@ type Job struct {
 	// its key. A later trigger gets an error for a time, and repeats the run for a key. It defaults to
 	// 100 periods, between an hour and a week, or to 35 days without a period. The nodes store one key for
 	// each remembered run, Name+":run:"+identity.
+	//
+	// RunKey, and RunAt without a period, reject a retention that probably lacks its unit, as Run does a period.
 	Retention time.Duration
 
 	// MarkManager, if set, stores those keys instead of Manager; see [Once.MarkManager].
@@ -86,7 +87,7 @@ func (j Job) Run(
 	if j.Period == 0 {
 		return false, invalid("Period", "expected a positive duration; without a period, use RunAt or RunKey")
 	}
-	if err := checkPeriod(j.Period); err != nil {
+	if err := checkUnit("Period", j.Period); err != nil {
 		return false, err
 	}
 	start := time.Now().Add(min(j.Period/10, maxEarly)).Truncate(j.Period)
@@ -111,7 +112,7 @@ func (j Job) RunAt(
 		identity += "/" + j.Period.String()
 	}
 	return j.run(ctx, identity, fn, opts, func() (time.Duration, error) {
-		if err := checkRetention(j.Retention); err != nil && j.Period == 0 { // else the mark lasts for the period
+		if err := checkUnit("Retention", j.Retention); err != nil && j.Period == 0 { // else the mark lasts for the period
 			return 0, err
 		}
 		if time.Until(start) > j.retention() {
@@ -136,7 +137,7 @@ func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
 	return j.run(ctx, key, fn, opts, func() (time.Duration, error) {
-		return j.retention(), checkRetention(j.Retention)
+		return j.retention(), checkUnit("Retention", j.Retention)
 	})
 }
 

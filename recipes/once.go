@@ -71,7 +71,7 @@ func (o Once) Run(
 	case fn == nil:
 		return false, errNilFunc
 	}
-	if err := cmp.Or(checkPeriod(o.Period), checkExclusive(opts, "scheduled run")); err != nil {
+	if err := cmp.Or(checkUnit("Period", o.Period), checkExclusive(opts, "scheduled run")); err != nil {
 		return false, err
 	}
 	start := time.Now()

@@ -154,10 +154,12 @@ func TestPeriod_Short(t *testing.T) {
 	simulateEach(t, map[string]time.Duration{
 		"a third of a second": time.Second / 3, "a sixtieth of a second": time.Second / 60,
 		"1ms": time.Millisecond, "300ms": 300 * time.Millisecond, "just over a second": time.Second + 20,
+		"a 64th of a minute": time.Minute / 64, "a quarter of 150ms": 150 * time.Millisecond / 4,
+		"1500µs": 1500 * time.Microsecond, "900ms": 900 * time.Millisecond,
 	}, func(t *testing.T, n *network, period time.Duration) {
 		ctx, m := t.Context(), n.manager()
 		require.ErrorIs(t, errOf(recipes.Job{Manager: m, Name: "job", Period: period}.Run(ctx, fail)), errJob)
-		if period > time.Millisecond { // else the mark of Once is too short for the clock drift
+		if period > 2*time.Millisecond { // else the mark of Once is too short for the clock drift
 			require.ErrorIs(t, errOf(every(period, m).Do(ctx, fail)), errJob)
 		}
 	})
@@ -165,10 +167,12 @@ func TestPeriod_Short(t *testing.T) {
 
 // A retention without its unit is refused, unless a period keeps the mark.
 func TestRetention_MissingUnit(t *testing.T) {
-	simulate(t, func(t *testing.T, n *network) {
+	simulateEach(t, map[string]time.Duration{
+		"an hour": 3600, "a week": 604800, "a month": 2592000, "half an hour in ms": 1800000, "a day in ms": 86400000,
+	}, func(t *testing.T, n *network, retention time.Duration) {
 		ctx := t.Context()
-		retained := recipes.Job{Manager: n.manager(), Name: "job", Retention: 3600}
-		const want = "Retention: missing unit; 3600 means"
+		retained := recipes.Job{Manager: n.manager(), Name: "job", Retention: retention}
+		want := fmt.Sprintf("Retention: missing unit; %d means", retention)
 		requirelock.ConfigError(t, errOf(retained.RunAt(ctx, time.Now(), fail)), "Retention", want)
 		requirelock.ConfigError(t, errOf(retained.RunKey(ctx, "key", fail)), "Retention", want)
 		n.wantKeys("")

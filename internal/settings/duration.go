@@ -145,11 +145,19 @@ func CheckUnit(d time.Duration) error {
 	return missingUnit(d)
 }
 
-// CheckPeriod is like [CheckUnit], but also recognizes the larger numbers that periods have. Minutes that are counted
-// in seconds or milliseconds give a multiple of 60. The rule does not suit a TTL, which is often computed.
+// CheckPeriod is like [CheckUnit], but also recognizes the larger numbers that periods and retentions have if they
+// are counted in seconds or milliseconds. The rule does not suit a TTL, which is often computed.
 func CheckPeriod(d time.Duration) error {
-	countsMinutes := d%60 == 0 && d%time.Millisecond != 0
-	if d > 0 && d < time.Second && countsMinutes {
+	const (
+		minuteInSeconds  = 60
+		dayInSeconds     = 86_400
+		halfHourInMillis = 1_800_000
+	)
+	isRoundCount := d%minuteInSeconds == 0
+	if d >= time.Millisecond { // real periods, such as time.Minute/64, are often multiples of 60 too
+		isRoundCount = d%dayInSeconds == 0 || d%halfHourInMillis == 0
+	}
+	if d > 0 && d < time.Second && d%time.Millisecond != 0 && isRoundCount {
 		return missingUnit(d)
 	}
 	return CheckUnit(d)
