@@ -35,7 +35,8 @@ func (g *Group) members() []*redlock.Lock {
 //
 // With a wait of 0, LockAll acquires the first 16 resources one at a time, so that one of several simultaneous
 // calls gets a free set. That takes a round trip for each, and about 30 in all for 1,000 resources. Calls with
-// larger sets can still all fail with [redlock.ErrTaken], and so can calls that wait with a limit on the attempts.
+// larger sets can still all fail with [redlock.ErrTaken], and so can calls that limit their attempts instead of
+// their wait, as with WithAttempts(1).
 func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts ...redlock.LockOption) (*Group, error) {
 	if len(resources) == 0 {
 		return nil, invalid("resources", "must not be empty")

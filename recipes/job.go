@@ -63,7 +63,7 @@ type Job struct {
 	// Period divides time into runs, as [time.Time.Truncate] does: days start at midnight UTC, and
 	// weeks on Monday. Run requires it. Jobs with one Name and different periods have separate runs.
 	//
-	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. The check is not complete.
+	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. Not every such number is caught.
 	// RunAt and RunKey take any period literally.
 	Period time.Duration
 

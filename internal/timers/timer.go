@@ -28,8 +28,8 @@ type Slot struct {
 
 // A Timer calls a function for each of its items when that is due. It is safe for concurrent use.
 //
-// Time during which the machine was suspended counts. The timer notices it within a second, and also counts it
-// for the items that were set since the machine woke, which are therefore due early.
+// Time during which the machine was suspended counts. The timer notices it when it next wakes, which it does every
+// second while it has items. An item that is set between the suspension and that moment can be due early.
 type Timer[T comparable] struct {
 	onDue func(T)
 
