@@ -79,11 +79,12 @@ func ReadFile(tb testing.TB, commit, path string) string {
 	return run(tb, ".", "git", "show", commit+":"+path) + "\n"
 }
 
-// RequireHistory requires that the checkout has the earlier commits.
+// RequireHistory requires that the checkout has the released commits.
 func RequireHistory(tb testing.TB) {
 	tb.Helper()
-	if run(tb, ".", "git", "rev-parse", "--is-shallow-repository") == "true" {
-		tb.Fatal("this test needs the full history: run git fetch --unshallow")
+	if exec.CommandContext(tb.Context(), "git", "merge-base", "--is-ancestor", BeforeFences, Previous()).Run() != nil {
+		tb.Fatal("this test needs git and the project's full history, which an archive or a new repository lacks: " +
+			"make test needs no history, but make test-all does; use a full clone, or run git fetch --unshallow")
 	}
 }
 
@@ -98,6 +99,7 @@ var (
 // Sources and programs stay under .bin, because the build cache is keyed by directory.
 func Build(tb testing.TB, version, dir string) string {
 	tb.Helper()
+	RequireHistory(tb)
 	mu.Lock()
 	defer mu.Unlock()
 	root := run(tb, ".", "git", "rev-parse", "--show-toplevel")
@@ -121,7 +123,6 @@ func Build(tb testing.TB, version, dir string) string {
 // extract writes the files of a commit into dir.
 func extract(tb testing.TB, root, commit, dir string) {
 	tb.Helper()
-	RequireHistory(tb)
 	require.NoError(tb, os.MkdirAll(dir, 0o700))
 	run(tb, root, "sh", "-c", `git archive "$0" | tar -x -C "$1"`, commit, dir)
 }
