@@ -38,6 +38,7 @@ func TestInstall(t *testing.T) {
 		}
 		followREADME(repo)
 		followGuide(repo)
+		useCheckout(repo)
 	})
 
 	// After `make pin`, a user who has a stray tag of the root module is upgraded from it.

@@ -33,6 +33,28 @@ func followGuide(repo shell) {
 	}
 }
 
+// useCheckout vendors the library from a directory with the guide's commands, and builds the README's program
+// without that directory.
+func useCheckout(repo shell) {
+	t := repo.t
+	t.Helper()
+	parent := t.TempDir()
+	checkout := filepath.Join(parent, "redlock")
+	require.NoError(t, os.Symlink(repo.dir, checkout))
+	project := repo.in(filepath.Join(parent, "hello")).with("GOVCS=*:off") // the library is not published
+	require.NoError(t, os.Mkdir(project.dir, 0o700))
+	program := pages.Blocks(t, root, "go")[0].Text
+	require.NoError(t, os.WriteFile(filepath.Join(project.dir, "main.go"), []byte(program), 0o600))
+	project.run("go", "mod", "init", "example.com/hello")
+	for _, block := range pages.Blocks(t, root, "text") {
+		if strings.HasPrefix(block.Text, "go mod edit") {
+			project.run("sh", "-ec", block.Text)
+		}
+	}
+	require.NoError(t, os.Remove(checkout))
+	project.run("go", "build")
+}
+
 // runCommandsOf runs the blocks of sh on a page, and returns their output.
 func runCommandsOf(project shell, page string) string {
 	project.t.Helper()
