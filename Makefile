@@ -6,13 +6,19 @@ unexport CDPATH
 
 GO ?= go
 
+# Every target uses the checkout, whatever workspace surrounds it and whatever -mod the environment sets. Nothing
+# here needs a version stamp, which git refuses in the checkout of another user.
+OWN_GOFLAGS := -mod=readonly -buildvcs=false
+export GOFLAGS := $(filter-out $(OWN_GOFLAGS),$(shell $(GO) env GOFLAGS)) $(OWN_GOFLAGS)
+export GOWORK := off
+
 # A number of inputs, because Go 1.26 sometimes reports the end of a duration as a failure.
 FUZZTIME ?= 100000x
 FUZZ_FLAG = -fuzz
 
 # These targets compile copies of the source, which share the build cache only without their paths.
 # The others omit the flag, so that they share the cache with go run, go test and editors.
-test-all controls bench-check bench-waiting: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+test-all controls bench-check bench-waiting: export GOFLAGS := $(GOFLAGS) -trimpath
 
 # BIN is quoted for the shell, because the path of the checkout may contain spaces and quotes.
 # It therefore cannot be part of the name of a target.
@@ -26,6 +32,13 @@ GOLANGCI_LINT := golangci-lint-v2.15.0
 MODULES := . $(patsubst %/go.mod,%,$(sort $(wildcard */go.mod */*/go.mod)))
 PUBLISHED := $(filter-out test test/% examples/%,$(MODULES))
 NESTED := $(filter-out .,$(PUBLISHED))
+
+# $(call select_workspace,DIR) turns GOWORK on only if DIR is in a nested module, which finds the checkout through
+# its own go.work.
+select_workspace = GOWORK=off; for nested in $(NESTED); do if [[ /$(1)/ == */$$nested/* ]]; then GOWORK=auto; fi; done
+
+# $(call enter,MODULE) prepares a subshell for go commands in MODULE.
+enter = $(call select_workspace,$(1)); cd $(1)
 
 # The commit of the root module that `make pin` writes into the other modules.
 COMMIT = $(shell git merge-base HEAD main)
@@ -44,7 +57,7 @@ suites = rm -f $(RESULTS); $(MAKE) --no-print-directory -k -j1 $(1); status=$$?;
 # $(call test_modules,MODULE...,FLAGS) runs all tests of each module.
 test_modules = status=0; \
 	for module in $(1); do \
-		(cd $$module && $(COUNTS) run "module $$module" $(GO_TEST) $(2) ./...) || status=1; \
+		($(call enter,$$module) && $(COUNTS) run "module $$module" $(GO_TEST) $(2) ./...) || status=1; \
 	done; \
 	exit $$status
 
@@ -103,7 +116,7 @@ newest: newest-gocron newest-redis ## Run the tests with the newest gocron and t
 
 # -modfile does not work in a workspace, so the copy of go.mod gets the replace directive of go.work.
 newest-gocron:
-	@mkdir -p $(BIN) && cd gocronredlock && export GOWORK=off && \
+	@mkdir -p $(BIN) && cd gocronredlock && \
 	cp go.mod $(BIN)/gocron.mod && cp go.sum $(BIN)/gocron.sum && \
 	$(GO) mod edit -replace github.com/redlock-go/redlock=../ $(BIN)/gocron.mod && \
 	$(GO) get -modfile $(BIN)/gocron.mod github.com/go-co-op/gocron/v2@latest && \
@@ -151,8 +164,8 @@ lint: .bin/$(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags 
 	GO=$(GO) scripts/modules.sh check $(MODULES) || status=1; \
 	for module in $(MODULES); do \
 		echo "lint $$module"; \
-		(cd $$module && $(GO) vet ./...) || status=1; \
-		(cd $$module && $(BIN)/$(GOLANGCI_LINT) run ./...) || status=1; \
+		($(call enter,$$module) && $(GO) vet ./...) || status=1; \
+		($(call enter,$$module) && $(BIN)/$(GOLANGCI_LINT) run ./...) || status=1; \
 	done; \
 	exit $$status
 
@@ -172,7 +185,7 @@ published: ## List the directories of the modules that users import or install
 vuln: ## Look for known vulnerabilities in what users import
 	@status=0; \
 	out=$$(GOBIN=$(BIN) $(GO) install golang.org/x/vuln/cmd/govulncheck@v1.9.0 2>&1 && \
-		for module in $(PUBLISHED); do (cd $$module && $(BIN)/govulncheck ./... 2>&1) || exit; done) || \
+		for module in $(PUBLISHED); do ($(call enter,$$module) && $(BIN)/govulncheck ./... 2>&1) || exit; done) || \
 		status=$$?; \
 	case $$status in \
 	0) echo "govulncheck: nothing found" ;; \
@@ -187,6 +200,7 @@ fuzz: ## Run each fuzz target on FUZZTIME=100000x inputs, or for a duration such
 	status=0; \
 	while read -r dir target; do \
 		echo "fuzz $$dir $$target"; \
+		$(call select_workspace,$$dir); \
 		$(GO) -C $$dir test -tags full -vet=off -run '^$$' -fuzztime $(FUZZTIME) $(FUZZ_FLAG) "^$$target\$$" </dev/null || status=1; \
 	done <<<"$$targets"; \
 	exit $$status
@@ -236,7 +250,7 @@ cross: ## Compile the published modules and their tests for every supported syst
 		echo "build $$target"; \
 		export CGO_ENABLED=0 GOOS=$${target%/*} GOARCH=$${target#*/}; \
 		for module in $(PUBLISHED); do \
-			(cd $$module && $(GO) build -o /dev/null ./... && $(GO) test -c -vet=off -o /dev/null ./... >/dev/null) || exit 1; \
+			($(call enter,$$module) && $(GO) build -o /dev/null ./... && $(GO) test -c -vet=off -o /dev/null ./... >/dev/null) || exit 1; \
 		done; \
 	done
 

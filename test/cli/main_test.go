@@ -55,7 +55,8 @@ func buildAndRun(m *testing.M) int {
 	}
 	defer os.RemoveAll(binDir)
 	// Without debug information, linking takes half the time.
-	build := exec.Command("go", "-C", "../../cmd/redlock", "build", "-ldflags=-s -w", "-o", binDir)
+	build := exec.Command("go", "-C", "../../cmd/redlock", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binDir)
+	build.Env = append(os.Environ(), "GOWORK=auto") // its go.work replaces the pinned library with the checkout
 	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Printf("%v\n%s", err, out)
 		return 1

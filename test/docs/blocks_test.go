@@ -143,8 +143,8 @@ func runShell(t *testing.T, line string) error {
 	case program == "go test":
 		wanted = "Test" // at least one test matches
 		line = strings.Replace(line, " -run ", " -list ", 1)
-	case program == "go install":
-		line = fmt.Sprintf(`export GOBIN=%q; %s && "$GOBIN"/redlock --help`, t.TempDir(), line)
+	case program == "go install": // the command's go.work replaces the pinned library with the checkout
+		line = fmt.Sprintf(`export GOWORK=auto GOBIN=%q; %s && "$GOBIN"/redlock --help`, t.TempDir(), line)
 	case program == "go get": // TestInstall in test/release downloads the package
 		line = strings.Replace(line, "go get", "go list", 1)
 	case strings.HasPrefix(line, "REDLOCK_NODES="):
@@ -154,7 +154,7 @@ func runShell(t *testing.T, line string) error {
 	}
 	shell := exec.CommandContext(t.Context(), "sh", "-c", line)
 	shell.Dir = root
-	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=", "GOFLAGS=-trimpath")
+	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=off", "GOFLAGS=-trimpath -buildvcs=false")
 	out, err := shell.CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), wanted) {
 		return fmt.Errorf("%v\n%s", err, out)

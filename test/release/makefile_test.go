@@ -3,6 +3,8 @@ package release_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -30,5 +32,27 @@ func TestMakefile_Path(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(tools, "docker"), []byte("#!/bin/sh\n"), 0o700))
 		checkout.with("PATH="+tools+":"+os.Getenv("PATH")).run("make", "-f", makefile, "clean")
 		require.Equal(t, "the changes after make clean in "+name, parent.run("git", "status", "--porcelain"), "")
+	}
+}
+
+// make tests the library of the checkout in a nested module, whatever the user's settings for the go command are.
+func TestMakefile_GoSettings(t *testing.T) {
+	t.Parallel()
+	checkout, err := filepath.Abs(root)
+	require.NoError(t, err)
+	outside := shell{t: t, dir: t.TempDir()}.with("GOWORK=auto")
+	outside.run("go", "work", "init", checkout)
+	for _, settings := range [][]string{
+		{"GOWORK=" + filepath.Join(outside.dir, "go.work")},
+		{"GOWORK=off", "GOFLAGS=-trimpath -mod=mod"},
+		{"GOFLAGS=-trimpath -buildvcs=true", "GIT_DIR=" + outside.dir}, // git fails, as for another owner
+	} {
+		user := shell{t: t, dir: root, env: settings}.with("MAKEFLAGS=")
+		const listModules = "GO_TEST=go list -deps -f '{{with .Module}}{{.Dir}}{{end}}'"
+		out := user.with("REDLOCK_TEST_NO_SKIPS=").run("make", "suite-unit", "BIN='"+t.TempDir()+"'",
+			"PUBLISHED=otelredlock", listModules)
+		if !slices.Contains(strings.Split(out, "\n"), user.run("sh", "-c", "pwd -P")) {
+			t.Errorf("with %q, the library is not the checkout:\n%s", settings, out)
+		}
 	}
 }
