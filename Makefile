@@ -52,7 +52,7 @@ GO_TEST = $(GO) test -json -count=1 -shuffle=on -vet=off
 ON_SERVERS = -parallel=16 -timeout=30m
 
 # $(call suites,TARGET...) makes every target, even after a failure, and then prints the sum.
-suites = rm -f $(RESULTS); $(MAKE) --no-print-directory -k -j1 $(1); status=$$?; $(COUNTS) total && exit $$status
+suites = rm -f $(RESULTS); $(MAKE) --no-print-directory -k -j1 $(1); $(COUNTS) total $$?
 
 # $(call test_modules,MODULE...,FLAGS) runs all tests of each module.
 test_modules = status=0; \

@@ -13,6 +13,9 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: true
 
+env:
+  REDLOCK_TEST_NO_SKIPS: 1 # a skipped test is a failure
+
 jobs:
   make:
     strategy:

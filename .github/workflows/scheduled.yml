@@ -12,6 +12,9 @@ on:
 permissions:
   contents: read
 
+env:
+  REDLOCK_TEST_NO_SKIPS: 1 # a skipped test is a failure
+
 jobs:
   make:
     strategy:

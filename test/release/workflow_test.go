@@ -50,6 +50,22 @@ func TestWorkflow_Scheduled(t *testing.T) {
 	}
 }
 
+// Every CI run sets the variable that makes a skipped test fail.
+func TestWorkflow_NoSkips(t *testing.T) {
+	t.Parallel()
+	for file, line := range map[string]string{
+		".ci/run":                         "\nexport REDLOCK_TEST_NO_SKIPS=1",
+		".github/workflows/ci.yml":        "\n  REDLOCK_TEST_NO_SKIPS: 1",
+		".github/workflows/scheduled.yml": "\n  REDLOCK_TEST_NO_SKIPS: 1",
+	} {
+		text, err := os.ReadFile(filepath.Join(root, file))
+		require.NoError(t, err)
+		if !strings.Contains(string(text), line) {
+			t.Errorf("%s lacks %q", file, line)
+		}
+	}
+}
+
 // make fuzz runs each target in its own directory. It fails if one fails, or if there is none.
 func TestWorkflow_Fuzz(t *testing.T) {
 	t.Parallel()

@@ -1,11 +1,13 @@
 // Counts runs `go test -json` for a module, shows what a reader wants of its
 // output, and keeps how many tests passed, were skipped and failed.
 //
-//	counts run NAME COMMAND...   runs the command; exits as it does
-//	counts total                 prints a line for each module that has run
+//	counts run NAME COMMAND...   runs the command; fails if it does
+//	counts total STATUS          prints a line for each module that has run, and the sum
+//
+// STATUS is 0 if all steps of the caller have succeeded. Otherwise the sum shows a failure.
 //
 // The results of the runs are lines of JSON in the file that COUNTS names. Where
-// CI is set, a run fails if it skips a test or has none.
+// REDLOCK_TEST_NO_SKIPS is set, a run fails if it skips a test or has none.
 package main
 
 import (
@@ -26,7 +28,10 @@ func main() {
 	}
 }
 
-var errUsage = errors.New("usage: counts run NAME COMMAND... | counts total")
+// strictVariable is not CI, because hosted services set that in containers where some tests cannot run.
+const strictVariable = "REDLOCK_TEST_NO_SKIPS"
+
+var errUsage = errors.New("usage: counts run NAME COMMAND... | counts total STATUS")
 
 // command reports whether everything has passed.
 func command(args []string, out io.Writer) (bool, error) {
@@ -35,10 +40,10 @@ func command(args []string, out io.Writer) (bool, error) {
 	case results == "":
 		return false, errors.New("COUNTS is not set: it names the file of the results")
 	case len(args) >= 3 && args[0] == "run":
-		strict := os.Getenv("CI") != ""
+		strict := os.Getenv(strictVariable) != ""
 		return run(args[1], args[2:], strict, results, out)
-	case len(args) == 1 && args[0] == "total":
-		return total(results, out)
+	case len(args) == 2 && args[0] == "total":
+		return total(results, args[1], out)
 	}
 	return false, errUsage
 }
@@ -66,9 +71,13 @@ func run(name string, command []string, strict bool, results string, out io.Writ
 	}
 	if strict && r.Passed+r.Skipped+r.Failed == 0 {
 		r.Failed = 1
-		fmt.Fprintf(out, "%s: no test has run\n", name)
+		r.Reason = strictVariable + " is set, and no test has run"
 	}
-	r.OK = exit == nil && r.Failed == 0 && (!strict || r.Skipped == 0)
+	if strict && r.Skipped > 0 {
+		r.Reason = fmt.Sprintf("%s makes each skip a failure", strictVariable)
+		r.Failed += r.Skipped
+		r.Skipped = 0
+	}
 	fmt.Fprintln(out, r)
-	return r.OK, errors.Join(readErr, r.keep(results))
+	return r.Failed == 0, errors.Join(readErr, r.keep(results))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,8 +36,8 @@ func TestRun_Verdict(t *testing.T) {
 		"failed subtest":       {failAOne + failA + failP, false, "m: 0 passed, 0 skipped, 1 failed", false},
 		"failed parent":        {passAOne + failA + failP, false, "m: 1 passed, 0 skipped, 1 failed", false},
 		"failed package":       {panics + failP, false, "panic: oh\n", false},
-		"skip":                 {whySkipB + skipB + passP, false, "1 skipped: no server\n", true},
-		"strict skip":          {passA + skipB + passP, true, "m: 1 passed, 1 skipped, 0 failed", false},
+		"skip":                 {passA + whySkipB + skipB + passP, false, "1 skipped: no server\n", true},
+		"strict skip":          {passA + skipB + passP, true, "1 passed, 0 skipped, 1 failed (REDLOCK_TEST_NO_SKIPS", false},
 		"strict without tests": {emptyP, true, "m: 0 passed, 0 skipped, 1 failed", false},
 		"exit status":          {"", false, "m: 0 passed, 0 skipped, 1 failed", false},
 	} {
@@ -52,7 +53,7 @@ func TestRun_Verdict(t *testing.T) {
 			ok, err := run("m", command, c.strict, results, &out)
 			require.NoError(t, err)
 			require.Equal(t, "run", ok, c.ok)
-			ok, err = total(results, &out)
+			ok, err = total(results, "0", &out)
 			require.NoError(t, err)
 			require.Equal(t, "total", ok, c.ok)
 			if !strings.Contains(out.String(), c.want) {
@@ -62,16 +63,39 @@ func TestRun_Verdict(t *testing.T) {
 	}
 }
 
-// The last line sums the passed, failed and skipped tests of all modules.
-func TestTotal_LastLine(t *testing.T) {
-	results := filepath.Join(t.TempDir(), "results")
-	for _, r := range []result{{Passed: 5, Skipped: 1}, {Passed: 2, Failed: 1, Skipped: 3}} {
-		require.NoError(t, r.keep(results))
+// Only our own variable makes a skipped test fail.
+func TestCommand_Strict(t *testing.T) {
+	t.Setenv("COUNTS", filepath.Join(t.TempDir(), "results"))
+	t.Setenv("CI", "true")
+	for value, want := range map[string]bool{"": true, "1": false} {
+		t.Setenv("REDLOCK_TEST_NO_SKIPS", value)
+		ok, err := command([]string{"run", "m", "echo", skipB}, io.Discard)
+		require.NoError(t, err)
+		require.Equal(t, "success with REDLOCK_TEST_NO_SKIPS="+value, ok, want)
 	}
-	var out strings.Builder
-	_, err := total(results, &out)
-	require.NoError(t, err)
-	if want := "\n7 passed, 1 failed, 4 skipped\n"; !strings.HasSuffix(out.String(), want) {
-		t.Errorf("output %q does not end with %q", &out, want)
+}
+
+// The last line sums the tests of all modules. It also shows a failure if a suite could not start.
+func TestTotal_LastLine(t *testing.T) {
+	for _, c := range []struct {
+		runs         []result
+		status, want string
+	}{
+		{[]result{{Passed: 5, Skipped: 1}, {Passed: 2, Failed: 1, Skipped: 3}}, "2", "7 passed, 1 failed, 4 skipped"},
+		{[]result{{Passed: 5}}, "2", "5 passed, 1 failed, 0 skipped"},
+		{[]result{{}}, "0", "0 passed, 1 failed, 0 skipped"},
+		{nil, "2", "0 passed, 1 failed, 0 skipped"},
+	} {
+		results := filepath.Join(t.TempDir(), "results")
+		for _, r := range c.runs {
+			require.NoError(t, r.keep(results))
+		}
+		var out strings.Builder
+		ok, err := total(results, c.status, &out)
+		require.NoError(t, err)
+		require.Equal(t, "total", ok, false)
+		if !strings.HasSuffix(out.String(), "\n"+c.want+"\n") {
+			t.Errorf("output %q does not end with %q", &out, c.want)
+		}
 	}
 }

@@ -1,23 +1,27 @@
 package main
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 )
 
 // result is what came of the tests of one module.
 type result struct {
 	Module                  string
 	Passed, Skipped, Failed int
-	OK                      bool // whether the run has passed, skipped tests considered
+	Reason                  string // for failures that are not those of tests
 }
 
 func (r result) String() string {
-	return fmt.Sprintf("%s: %d passed, %d skipped, %d failed", r.Module, r.Passed, r.Skipped, r.Failed)
+	text := fmt.Sprintf("%s: %d passed, %d skipped, %d failed", r.Module, r.Passed, r.Skipped, r.Failed)
+	if r.Reason != "" {
+		text += " (" + r.Reason + ")"
+	}
+	return text
 }
 
 // keep appends the result to the file at path.
@@ -38,27 +42,32 @@ func (r result) keep(path string) error {
 }
 
 // total prints the results that were kept at path, and the sum in the last line.
-// It reports whether every run has passed.
-func total(path string, out io.Writer) (bool, error) {
-	file, err := os.Open(path)
-	if err != nil {
+// It reports whether every run has passed, and status is 0.
+func total(path, status string, out io.Writer) (bool, error) {
+	runs, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return false, err
 	}
-	defer func() { _ = file.Close() }()
 	var sum result
-	var runs []result
-	for lines := bufio.NewScanner(file); lines.Scan(); {
+	for line := range bytes.Lines(runs) {
 		var r result
-		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
+		if err := json.Unmarshal(line, &r); err != nil {
 			return false, err
 		}
 		fmt.Fprintln(out, r)
-		runs = append(runs, r)
 		sum.Passed += r.Passed
 		sum.Failed += r.Failed
 		sum.Skipped += r.Skipped
 	}
+	switch {
+	case sum.Failed > 0:
+	case status != "0":
+		fmt.Fprintln(out, "a suite could not start, or another step has failed; see the error above")
+		sum.Failed = 1
+	case sum.Passed == 0:
+		fmt.Fprintln(out, "no test has run")
+		sum.Failed = 1
+	}
 	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", sum.Passed, sum.Failed, sum.Skipped)
-	notOK := func(r result) bool { return !r.OK }
-	return len(runs) > 0 && !slices.ContainsFunc(runs, notOK), nil
+	return sum.Failed == 0, nil
 }
