@@ -143,14 +143,12 @@ simulate: ## Run all cells of the table, and then the simulations for SIMULATE=2
 servers: redis ## Get every supported server: as an image, or else unpacked under .bin
 	@scripts/images.sh --pull || scripts/servers.sh redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9
 
-redis: ## Unpack Redis under .bin unless version 7 or newer is installed
-	@redis-server --version 2>/dev/null | grep -Eq ' v=([7-9]|[1-9][0-9])\.' || scripts/servers.sh redis-8.0 || \
-		{ echo "Install redis-server 7.0 or newer, or run make unit, which needs no server."; exit 1; }
+redis: ## Unpack Redis under .bin unless Valkey, or Redis 7.0 or newer, is installed
+	@scripts/servers.sh redis || \
+		{ echo "Install redis-server 7.0 or newer, or valkey-server. make unit needs no server."; exit 1; }
 
-# The tests of the command as PID 1 need a user namespace, which Ubuntu forbids since 24.04.
-ubuntu: ## With sudo, install Redis on Ubuntu, and allow user namespaces until the next boot
-	sudo apt-get update -q
-	sudo apt-get install -y -q --no-install-recommends redis-server
+# Ubuntu forbids user namespaces since 24.04.
+ubuntu: ## With sudo, allow user namespaces until the next boot, for the tests of the command as PID 1
 	sudo sysctl -e -w kernel.apparmor_restrict_unprivileged_userns=0
 
 postgresql: ## Unpack PostgreSQL under .bin unless it is installed

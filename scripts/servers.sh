@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Downloads servers for the tests from Debian's archive and unpacks them under
+# Downloads servers for the tests with apt and unpacks them under
 # .bin/servers. It needs no privileges and writes nothing outside .bin.
 #
 #   scripts/servers.sh NAME...
@@ -7,6 +7,9 @@
 # NAME is redis-6.0, redis-7.0, redis-8.0, valkey-8.1, valkey-9 or postgresql. The
 # programs end up in .bin/servers/NAME/bin. Each server brings the libraries and the
 # dynamic loader of its own Debian release, so it does not depend on the host's release.
+#
+# Those names require Debian. The name redis stands for any server that make test can use, and
+# also works on Ubuntu. It unpacks nothing if such a server is installed.
 set -euo pipefail
 unset CDPATH
 
@@ -16,6 +19,11 @@ keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 fail() {
 	echo "scripts/servers.sh: $*" >&2
 	exit 1
+}
+
+# is_recent reports whether the program $1 is Redis or Valkey in version 7.0 or newer.
+is_recent() {
+	"$1" --version 2>/dev/null | grep -E ' v=([7-9]|[1-9][0-9])\.' >/dev/null
 }
 
 # mirrors prints the repositories from which the host gets its own release.
@@ -32,8 +40,8 @@ private_apt() {
 	apt-get -qq -c "$work/apt.conf" "$@"
 }
 
-# update_index downloads the package index of the release $1. The host's proxy
-# settings apply. Its hooks do not, because they modify the system.
+# update_index downloads the package index of the Debian release $1, or for "host" those of the host's own
+# sources. The host's proxy settings apply. Its hooks do not, because they modify the system.
 update_index() {
 	local release=$1 mirror
 	mkdir -p "$work/lists/partial" "$work/cache/archives/partial" "$work/empty"
@@ -44,15 +52,23 @@ update_index() {
 		#clear APT::Architectures;
 		#clear AptCli::Hooks;
 		APT::Sandbox::User "root";
+		Acquire::Languages "none";
 		Acquire::Retries "2";
 		Dir::Cache "$work/cache";
+		Dir::Log "$work";
+		Dir::State "$work";
+		Dir::State::status "$work/status";
+	EOF
+	if [ "$release" = host ]; then
+		private_apt update || true # a broken source matters only if the package is then missing
+		return
+	fi
+	[ -r "$keyring" ] || fail "downloading a server of Debian $release requires Debian"
+	cat >>"$work/apt.conf" <<-EOF
 		Dir::Etc::Preferences "$work/preferences";
 		Dir::Etc::PreferencesParts "$work/empty";
 		Dir::Etc::SourceList "$work/sources.list";
 		Dir::Etc::SourceParts "$work/empty";
-		Dir::Log "$work";
-		Dir::State "$work";
-		Dir::State::status "$work/status";
 	EOF
 	for mirror in $(mirrors); do
 		echo "deb [signed-by=$keyring target=Packages] $mirror $release main" >"$work/sources.list"
@@ -108,8 +124,8 @@ unpack() {
 	local name=$1 release=$2 package=$3 program
 	shift 3
 	[ ! -d "$bin/servers/$name" ] || return 0
-	command -v apt-get >/dev/null && [ -r "$keyring" ] || fail "$name: downloading a server requires Debian"
-	echo "$name: unpacking $package of Debian $release into .bin/servers"
+	command -v apt-get >/dev/null || fail "$name: downloading a server requires apt-get"
+	echo "$name: unpacking $package ($release release) into .bin/servers"
 	umask 022
 	mkdir -p "$bin/servers"
 	work=$(mktemp -d "$bin/apt.XXXXXX")
@@ -122,8 +138,25 @@ unpack() {
 	mv -T "$work/root" "$bin/servers/$name"
 }
 
+# obtain_any unpacks a Redis, unless a suitable server is installed.
+obtain_any() {
+	local release=host
+	if is_recent redis-server || is_recent valkey-server; then
+		return
+	fi
+	if grep -qsx 'ID=debian' /etc/os-release; then
+		release=trixie # the host's own release may have Redis 6
+	fi
+	unpack redis "$release" redis-server usr/bin/redis-server
+	if ! is_recent "$bin/servers/redis/bin/redis-server"; then
+		rm -rf "$bin/servers/redis"
+		fail "the host's apt sources have no Redis 7.0 or newer; add Redis's own apt repository to them"
+	fi
+}
+
 obtain() {
 	case $1 in
+	redis) obtain_any ;;
 	redis-6.0) unpack "$1" bullseye redis-server usr/bin/redis-server ;;
 	redis-7.0) unpack "$1" bookworm redis-server usr/bin/redis-server ;;
 	redis-8.0) unpack "$1" trixie redis-server usr/bin/redis-server ;;

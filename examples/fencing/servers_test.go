@@ -54,13 +54,16 @@ func exclude(examples []string) error {
 	return skip.Set(pattern)
 }
 
-// findRedis returns the path of the installed redis-server, or else of the unpacked one.
+// findRedis returns the path of the installed Redis or Valkey, or else of the unpacked Redis.
 func findRedis() (string, error) {
 	path, notInstalled := exec.LookPath("redis-server")
 	if notInstalled == nil {
 		return path, nil
 	}
-	path = filepath.Join(unpackedDir, "redis-8.0", "bin", "redis-server")
+	if path, err := exec.LookPath("valkey-server"); err == nil {
+		return path, nil
+	}
+	path = filepath.Join(unpackedDir, "redis", "bin", "redis-server")
 	if _, err := os.Stat(path); err != nil {
 		return "", notInstalled
 	}

@@ -27,7 +27,7 @@ func (b *bed) container() string {
 		}
 		failures = append(failures, out...)
 	}
-	b.Skipf("no PID namespaces: %s", failures)
+	b.Skipf("no PID namespaces (on an Ubuntu host, run make ubuntu): %s", failures)
 	return ""
 }
 

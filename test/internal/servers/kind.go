@@ -2,7 +2,7 @@
 //
 // The build tag "full" selects one of two tiers:
 //
-//   - Without it, every server is a process of the [Installed] redis-server, whichever [Kind]
+//   - Without it, every server is a process of the [Installed] server, whichever [Kind]
 //     a test names. Docker is neither needed nor linked. A test that depends on the version
 //     of its server therefore belongs in a file with the tag.
 //   - With it, each kind is its own version. It runs in a container if Docker has its image,
@@ -71,8 +71,8 @@ var Valkey9 = Kind{
 	program: "valkey-server", oldest: 9, newest: 9,
 }
 
-// Installed is the redis-server on the PATH, in any version from 7.0 on, or else the unpacked
-// Redis 8.0. It never runs in a container.
+// Installed is the redis-server or valkey-server on the PATH, in any version from 7.0 on, or else
+// the Redis that `make redis` has unpacked. It never runs in a container.
 var Installed = Kind{Name: "installed", program: "redis-server", oldest: 7}
 
 // String returns the name of the kind.
@@ -107,23 +107,28 @@ func (k Kind) find() (launcher, error) {
 	return once()
 }
 
-// lookProgram finds the installed program, or else the unpacked one.
-func (k Kind) lookProgram() (launcher, error) {
-	path, err := k.lookInstalled()
+// Program returns the path of the installed program, or else of the unpacked one.
+func (k Kind) Program() (string, error) {
+	path, err := k.lookInstalled(k.program)
 	if err == nil {
-		return processLauncher(path), nil
+		return path, nil
+	}
+	if k.Name == Installed.Name {
+		if path, err := k.lookInstalled("valkey-server"); err == nil {
+			return path, nil
+		}
 	}
 	if path, ok := k.lookUnpacked(); ok {
-		return processLauncher(path), nil
+		return path, nil
 	}
-	return nil, err
+	return "", err
 }
 
 // lookUnpacked searches .bin/servers of the checkout that contains the working directory.
 func (k Kind) lookUnpacked() (string, bool) {
 	name := k.Name
 	if name == Installed.Name {
-		name = Redis80.Name
+		name = "redis"
 	}
 	dir, err := os.Getwd()
 	if err != nil {
@@ -138,10 +143,10 @@ func (k Kind) lookUnpacked() (string, bool) {
 	return "", false
 }
 
-func (k Kind) lookInstalled() (string, error) {
-	path, err := exec.LookPath(k.program)
+func (k Kind) lookInstalled(program string) (string, error) {
+	path, err := exec.LookPath(program)
 	if err != nil {
-		return "", fmt.Errorf("no %s is installed", k.program)
+		return "", fmt.Errorf("no %s is installed", program)
 	}
 	out, err := exec.Command(path, "--version").Output()
 	if err != nil {
@@ -154,7 +159,7 @@ func (k Kind) lookInstalled() (string, error) {
 	major, err := strconv.Atoi(prefix)
 	tooNew := k.newest != 0 && major > k.newest
 	if err != nil || major < k.oldest || tooNew {
-		return "", fmt.Errorf("the installed %s is version %s", k.program, version)
+		return "", fmt.Errorf("the installed %s is version %s", program, version)
 	}
 	return path, nil
 }

@@ -27,11 +27,11 @@ func (k Kind) look() (launcher, error) {
 	if noImage == nil {
 		return containerLauncher(image, k.program), nil
 	}
-	launch, noProgram := k.lookProgram()
+	path, noProgram := k.Program()
 	if noProgram != nil {
 		return nil, fmt.Errorf("cannot run %s: %w; %w (`make servers` gets it)", k.Name, noImage, noProgram)
 	}
-	return launch, nil
+	return processLauncher(path), nil
 }
 
 // dockerPatience is how long Docker may take to say what it has.

@@ -17,10 +17,10 @@ func Flavors() []Kind { return []Kind{Installed} }
 func Close() error { return nil }
 
 func (Kind) look() (launcher, error) {
-	launch, err := Installed.lookProgram()
+	path, err := Installed.Program()
 	if err != nil {
-		return nil, fmt.Errorf("the tests need Redis 7.0 or later, but %w: "+
-			"install it (on Debian, `make redis` unpacks it under .bin)", err)
+		return nil, fmt.Errorf("the tests need Redis 7.0 or later, or Valkey, but %w: "+
+			"install one (on Debian and Ubuntu, `make redis` unpacks Redis under .bin)", err)
 	}
-	return launch, nil
+	return processLauncher(path), nil
 }
