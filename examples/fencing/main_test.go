@@ -114,6 +114,7 @@ func logInToPostgres() error {
 func serve(ready func() error, as *syscall.SysProcAttr, program string, args ...string) (stop func(), err error) {
 	server := exec.Command(program, args...)
 	server.Dir, server.SysProcAttr = dir, as
+	server.Env = append(server.Environ(), "LC_ALL=C") // a server may exit if the user's locale is not installed
 	output, err := os.Create(filepath.Join(dir, filepath.Base(program)+".log"))
 	if err != nil {
 		return nil, err

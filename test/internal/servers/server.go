@@ -122,11 +122,13 @@ func (s *Server) run(ctx context.Context, launch launcher) (runner, error) {
 	if s.options.sentinel {
 		args = append(args, "--sentinel")
 	}
-	var env []string
+	env := []string{"LC_ALL=C"} // Redis 8 and Valkey exit if the user's locale is not installed
 	if s.options.Clock {
-		if env, err = installClock(s.dir); err != nil {
+		clockEnv, err := installClock(s.dir)
+		if err != nil {
 			return nil, err
 		}
+		env = append(env, clockEnv...)
 	}
 	return launch(ctx, args, env, s.dir)
 }
