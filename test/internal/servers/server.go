@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -86,7 +87,20 @@ func Need(t testing.TB, kind Kind) {
 	}
 }
 
+// busProtection is the setting by which the newest Redis refuses a cluster without TLS, also on loopback; see
+// https://github.com/redis/redis/pull/15722. Older servers reject the setting, so only a refusal turns it off.
+const busProtection = "cluster-bus-port-protected-mode"
+
 func start(ctx context.Context, kind Kind, options Options, port int) (*Server, error) {
+	s, err := startOnce(ctx, kind, options, port)
+	if err != nil && strings.Contains(err.Error(), busProtection) {
+		options.Config = append(slices.Clone(options.Config), busProtection+" no")
+		return startOnce(ctx, kind, options, port)
+	}
+	return s, err
+}
+
+func startOnce(ctx context.Context, kind Kind, options Options, port int) (*Server, error) {
 	launch, err := kind.find()
 	if err != nil {
 		return nil, err

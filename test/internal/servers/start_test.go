@@ -45,3 +45,14 @@ func TestStart_MissingLocale(t *testing.T) {
 	s := Start(t, wrapped(t, `[ "$LC_ALL" = C ] || { echo invalid locale; exit 1; }`), Options{})
 	require.NoError(t, s.Client.Ping(t.Context()).Err())
 }
+
+// A server that refuses a cluster without TLS starts with that protection off, and also restarts so.
+func TestStart_BusProtection(t *testing.T) {
+	kind := wrapped(t, `grep -qx 'cluster-bus-port-protected-mode no' "$1" ||
+			{ echo cluster-bus-port-protected-mode is enabled but tls-cluster is disabled; exit 1; }
+		grep -v ^cluster- "$1" >plain.conf
+		set plain.conf`)
+	s := Start(t, kind, Options{Config: []string{"cluster-enabled yes"}})
+	s.Restart(t)
+	require.NoError(t, s.Client.Ping(t.Context()).Err())
+}
