@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -36,12 +35,6 @@ const (
 var binDir string // contains the command
 
 func TestMain(m *testing.M) {
-	// Children would inherit signals that nohup or a background shell ignores, but not handled ones.
-	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
-		if signal.Ignored(sig) {
-			signal.Notify(make(chan os.Signal, 1), sig)
-		}
-	}
 	logging.Disable()
 	os.Exit(buildAndRun(m))
 }
@@ -54,6 +47,7 @@ func buildAndRun(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(binDir)
+	cleanUpOnInterrupt()
 	// Without debug information, linking takes half the time.
 	build := exec.Command("go", "-C", "../../cmd/redlock", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binDir)
 	build.Env = append(os.Environ(), "GOWORK=auto") // its go.work replaces the pinned library with the checkout

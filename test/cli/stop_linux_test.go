@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,19 +27,6 @@ func (b *bed) container() string {
 	}
 	b.Skipf("no PID namespaces (on an Ubuntu host, run make ubuntu): %s", failures)
 	return ""
-}
-
-// children returns the children of pid.
-func children(pid int) (pids []int) {
-	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
-	for _, list := range lists {
-		text, _ := os.ReadFile(list)
-		for field := range strings.FieldsSeq(string(text)) {
-			child, _ := strconv.Atoi(field)
-			pids = append(pids, child)
-		}
-	}
-	return pids
 }
 
 // family returns pid and its descendants, parents first.
