@@ -74,6 +74,7 @@ func TestDescendants_SignalWithheld(t *testing.T) {
 // Signals that do not mean "stop" stay in the command's group.
 func TestDescendants_Reload(t *testing.T) {
 	b := newBed(t, 1)
+	b.need("setsid --fork")
 	b.write("script", `trap 'echo reloaded' HUP USR1 USR2 ALRM; trap 'exit 3' TERM
 		setsid --fork sh -c 'echo ready; read line <&3; echo alive'; while :; do sleep 0.05; done 2>/dev/null`)
 	p := b.start("redlock run job sh script 3<&0")

@@ -9,6 +9,7 @@ import (
 
 // startKept starts a job with an escaped process, and returns the ID of the command's parent.
 func startKept(b *bed) (p *process, keeper int) {
+	b.need("setsid --fork")
 	b.write("script", `trap 'echo "$PPID forwarded"' USR1; trap 'exit 3' TERM
 		setsid --fork sh -c 'trap "" USR1; echo ready; exec sleep 60'
 		echo ready; while :; do sleep 0.1; done 2>/dev/null`)

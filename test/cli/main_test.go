@@ -96,6 +96,14 @@ func (b *bed) write(name, text string) {
 	require.NoError(b, os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o700))
 }
 
+// need skips the test unless the system has a tool that runs a command, with the given options. BusyBox lacks some.
+func (b *bed) need(tool string) {
+	b.Helper()
+	if out, err := b.command(tool + " true").CombinedOutput(); err != nil {
+		b.Skipf("this machine lacks %q; install GNU coreutils and util-linux\n%s", tool, out)
+	}
+}
+
 // hold makes another process the holder of "job". Its lock does not expire during a test, so a
 // successor shows that it was released.
 func (b *bed) hold() *process {

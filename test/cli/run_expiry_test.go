@@ -22,6 +22,7 @@ var escape = map[string]string{"linux": "setsid --fork "}[runtime.GOOS]
 // watchedRun starts a stubborn script. The second process relays its output, and ends with the job.
 func watchedRun(b *bed) (run, group *process) {
 	b.Helper()
+	b.need(escape)
 	require.NoError(b, syscall.Mkfifo(filepath.Join(b.dir, "fifo"), 0o600))
 	b.write("script", "exec >fifo; "+escape+stubborn+" & wait")
 	group = b.start("cat fifo")

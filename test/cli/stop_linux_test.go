@@ -120,6 +120,8 @@ func TestStop_Ways(t *testing.T) {
 				setUp = newSerialBed
 			}
 			b := setUp(t, 1)
+			b.need("env --default-signal")
+			b.need("setsid --fork")
 			b.write("script", script)
 			b.write("worker", worker)
 			line := c.prefix + "redlock run --grace 1h job sh script"
