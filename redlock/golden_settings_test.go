@@ -23,6 +23,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/golden"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -141,7 +142,7 @@ func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 // casesFromHeadings returns the cases of a section whose headings are the input itself.
 func casesFromHeadings(t *testing.T, section string, read func(text string) error) (all []errorCase) {
 	t.Helper()
-	_, text, _ := strings.Cut(readFile(t, errorsGolden), "\n== "+section+"\n")
+	_, text, _ := strings.Cut(golden.Read(t, errorsGolden), "\n== "+section+"\n")
 	text, _, _ = strings.Cut(text, "\n== ")
 	for line := range strings.Lines(text) {
 		if heading := strings.TrimSpace(line); heading != "" && line[0] != '\t' {

@@ -2,7 +2,6 @@ package release_test
 
 import (
 	"errors"
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,42 +9,28 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/redlock-go/redlock/internal/testing/golden"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-var update = flag.Bool("update", false, "write api.txt instead of comparing with it")
-
 // api.txt has the documentation of every published package, so that each change of the API shows
-// in a review. After a change, run this in test/:
-//
-//	go test ./release -run TestAPI_Golden -update
+// in a review.
 func TestAPI_Golden(t *testing.T) {
 	t.Parallel()
 	var docs []string
 	for _, pkg := range []string{"redlock", "redlocktest", "recipes", "otelredlock", "gocronredlock"} {
 		command := exec.CommandContext(t.Context(), "go", "doc", "-all", ".")
 		command.Dir = filepath.Join(root, pkg)
+		if _, err := os.Stat(filepath.Join(command.Dir, "go.work")); err == nil {
+			command.Env = append(command.Environ(), "GOWORK=auto") // or go would download the pinned library
+		}
 		text, err := command.Output()
 		require.NoError(t, err)
 		docs = append(docs, string(text))
 	}
-	api, file := strings.Join(docs, "\n"), filepath.Join(root, "api.txt")
-	if *update {
-		require.NoError(t, os.WriteFile(file, []byte(api), 0o600))
-	}
-	golden, err := os.ReadFile(file)
-	require.NoError(t, err)
-
-	got := strings.Split(api, "\n")
-	want := strings.Split(strings.ReplaceAll(string(golden), "\r\n", "\n"), "\n")
-	for i := range min(len(got), len(want)) {
-		if got[i] != want[i] {
-			t.Fatalf("api.txt:%d: go doc prints\n%s\nwant\n%s\nIf this is intended, run the test with -update.",
-				i+1, got[i], want[i])
-		}
-	}
-	require.Equal(t, "the number of lines that go doc prints", len(got), len(want))
+	golden.Compare(t, filepath.Join(root, "api.txt"), strings.Join(docs, "\n"),
+		"GOWORK=off go -C test test ./release -run TestAPI_Golden -update")
 }
 
 // Importers link only the library's three dependencies and what those need: no in-memory
