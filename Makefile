@@ -239,7 +239,7 @@ bench-check: redis ## Check the README's speedups, and compare with the previous
 bench-waiting: redis ## Compare contended locks and saturated semaphores with the previous release
 	cd test && $(GO) test -run '^$$' -bench 'ContendedLock|SaturatedSemaphore' -benchtime 1x -timeout 30m ./bench/check
 
-controls: ## Break the library in known ways, and check that the tests fail
+controls: redis ## Break the library in known ways, and check that the tests fail
 	test/controls/run.sh
 
 cross: ## Compile the published modules and their tests for every supported system

@@ -1,4 +1,4 @@
-# These targets can fail without any change to the repository, so they do not run for a pull request.
+# These targets can fail without any change to the repository, or take long, so they do not run for a pull request.
 #
 # They are not in ci.yml, because GitHub disables a scheduled workflow after 60 days without activity, and because
 # its concurrency group would let a scheduled run and a push cancel each other.
@@ -30,7 +30,7 @@ jobs:
           fetch-depth: 0 # tests read earlier commits
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
-          go-version: "1.26"
+          go-version: stable # ci.yml tests the oldest supported version
           check-latest: true
           cache-dependency-path: "**/go.sum"
 
@@ -40,4 +40,6 @@ jobs:
       - run: make ubuntu
         if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make -k newest
+        if: ${{ !cancelled() && runner.os == 'Linux' }}
+      - run: make controls
         if: ${{ !cancelled() && runner.os == 'Linux' }}

@@ -23,6 +23,7 @@ log=$scratch/log
 
 mkdir "$copy"
 tar -C "$root" --exclude ./.git --exclude ./.bin -cf - . | tar -C "$copy" -xf -
+ln -s "$root/.bin" "$copy/.bin" # for an unpacked server
 
 patches=("$@")
 [ $# -gt 0 ] || patches=("$controls"/*.patch)

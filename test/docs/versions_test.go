@@ -7,7 +7,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/pages"
 )
 
-// The manual names the version of Go that go.mod requires and that the workflows test.
+// The manual names the version of Go that go.mod requires and that ci.yml tests. The schedule tests the newest.
 func TestVersions_Go(t *testing.T) {
 	t.Parallel()
 	version := testedVersions(t, "Go")
@@ -15,7 +15,7 @@ func TestVersions_Go(t *testing.T) {
 		"README.md":                       "With Go " + version + " ",
 		"go.mod":                          "\ngo " + version + ".",
 		".github/workflows/ci.yml":        `go-version: "` + version + `"`,
-		".github/workflows/scheduled.yml": `go-version: "` + version + `"`,
+		".github/workflows/scheduled.yml": "go-version: stable",
 	} {
 		if !strings.Contains(readFile(t, file), line) {
 			t.Errorf("%s lacks %q", file, line)

@@ -39,11 +39,11 @@ func TestWorkflow_Steps(t *testing.T) {
 	}
 }
 
-// Random seeds and new releases of dependencies can fail the scheduled workflow, but no pull request.
+// Random seeds, new releases of dependencies and the controls can fail the scheduled workflow, but no pull request.
 func TestWorkflow_Scheduled(t *testing.T) {
 	t.Parallel()
 	ci, scheduled := workflowTargets(t, "ci.yml"), workflowTargets(t, "scheduled.yml")
-	for _, target := range []string{"simulate", "newest"} {
+	for _, target := range []string{"simulate", "newest", "controls"} {
 		if slices.Contains(ci, target) || !slices.Contains(scheduled, target) {
 			t.Errorf("ci.yml runs %q and scheduled.yml %q, want %s only in the second", ci, scheduled, target)
 		}
