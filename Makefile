@@ -115,19 +115,20 @@ suite-fencing: counts redis postgresql
 newest: newest-gocron newest-redis ## Run the tests with the newest gocron and the newest go-redis
 
 # -modfile does not work in a workspace, so the copy of go.mod gets the replace directive of go.work.
-newest-gocron:
-	@mkdir -p $(BIN) && cd gocronredlock && \
+newest-gocron: counts
+	@cd gocronredlock && \
 	cp go.mod $(BIN)/gocron.mod && cp go.sum $(BIN)/gocron.sum && \
 	$(GO) mod edit -replace github.com/redlock-go/redlock=../ $(BIN)/gocron.mod && \
 	$(GO) get -modfile $(BIN)/gocron.mod github.com/go-co-op/gocron/v2@latest && \
-	$(GO) test -modfile $(BIN)/gocron.mod -mod=mod -count=1 ./...
+	$(COUNTS) run "newest gocron" $(GO_TEST) -modfile $(BIN)/gocron.mod -mod=mod ./...
 
-newest-redis: servers
-	@mkdir -p $(BIN) && for module in . test; do \
+newest-redis: counts servers
+	@for module in . test; do \
 		cp $$module/go.mod $(BIN)/newest.mod && cp $$module/go.sum $(BIN)/newest.sum && \
 		$(GO) -C $$module get -modfile $(BIN)/newest.mod github.com/redis/go-redis/v9@latest && \
-		$(GO) -C $$module test -modfile $(BIN)/newest.mod -mod=mod -count=1 -tags full $(ON_SERVERS) \
-			$$([ $$module = . ] && echo ./... || echo ./integration) || exit 1; \
+		(cd $$module && $(COUNTS) run "newest go-redis in $$module" \
+			$(GO_TEST) -modfile $(BIN)/newest.mod -mod=mod -tags full $(ON_SERVERS) \
+			$$([ $$module = . ] && echo ./... || echo ./integration)) || exit 1; \
 	done
 
 SIMULATE ?= 2m
