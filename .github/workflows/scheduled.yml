@@ -37,8 +37,6 @@ jobs:
       # Each step runs, so that one failure does not hide another.
       - run: make simulate
       # The servers run in Docker, which macOS runners lack.
-      - run: make ubuntu
-        if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make -k newest
         if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make controls

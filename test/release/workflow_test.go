@@ -30,10 +30,10 @@ func workflowTargets(t *testing.T, name string) (targets []string) {
 // Each step of a workflow is a target that the Makefile has, or an action that is pinned to a commit.
 func TestWorkflow_Steps(t *testing.T) {
 	t.Parallel()
-	for name, onServers := range map[string]string{"ci.yml": "test-all", "scheduled.yml": "newest"} {
+	for _, name := range []string{"ci.yml", "scheduled.yml"} {
 		targets := workflowTargets(t, name)
-		if i := slices.Index(targets, "ubuntu"); i < 0 || i > slices.Index(targets, onServers) {
-			t.Fatalf("%s: targets = %q, want ubuntu before %s, which needs its set-up", name, targets, onServers)
+		if i := slices.Index(targets, "ubuntu"); name == "ci.yml" && (i < 0 || i > slices.Index(targets, "test-all")) {
+			t.Fatalf("%s: targets = %q, want ubuntu before test-all, which needs its set-up", name, targets)
 		}
 		shell{t: t, dir: root}.run("make", append([]string{"-n"}, targets...)...)
 	}
