@@ -38,11 +38,22 @@ func wholeMilliseconds(d time.Duration) time.Duration {
 	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
-// remaining returns the time from now until t, or 0. It uses whichever clock gives less, because
-// the monotonic clock stops while a machine is suspended and the wall clock can be set back.
+// The monotonic clock stops while a machine is suspended, and the wall clock can be set back. For a lock, the
+// time that has passed is therefore whatever the clock that shows more says. The functions below apply that rule.
+// Sub, Before and After of time.Time read only the monotonic clock, which suits the timeouts of the network.
+
+// passed returns the time from start until now.
+func passed(start, now time.Time) time.Duration {
+	return max(now.Sub(start), now.Round(0).Sub(start.Round(0)))
+}
+
+// remaining returns the time from now until t, or 0.
 func remaining(now, t time.Time) time.Duration {
 	return max(0, min(t.Sub(now), t.Round(0).Sub(now.Round(0))))
 }
 
 // before reports whether now is before t by both clocks.
 func before(now, t time.Time) bool { return remaining(now, t) > 0 }
+
+// outlasts reports whether more time remains until t than until u. The clocks can disagree on which is later.
+func outlasts(now, t, u time.Time) bool { return remaining(now, t) > remaining(now, u) }

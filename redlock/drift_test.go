@@ -7,7 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-	"unsafe"
 
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
@@ -15,8 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// A lock expires when either the wall clock or the monotonic clock reaches its end. A test cannot set
-// a clock, so this one moves the monotonic reading of a time, which is the second of its three words.
+// A lock expires when either the wall clock or the monotonic clock reaches its end.
 func TestDrift_EitherClock(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -24,11 +22,8 @@ func TestDrift_EitherClock(t *testing.T) {
 		"the wall clock was set back":                            time.Hour,
 		"the monotonic clock stood still in a suspended machine": -time.Hour,
 	} {
-		until := now.Add(d)
-		(*[2]int64)(unsafe.Pointer(&until))[1] -= 2 * int64(d)
-		if until.Sub(now) != -d || !until.Round(0).Equal(now.Add(d).Round(0)) {
-			t.Fatal("a time.Time is not what it was: both of its clocks have moved, or none")
-		}
+		until := now.Add(-d)
+		faketime.StepWallClock(t, -2*d, &until)
 		if before(now, until) || remaining(now, until) != 0 {
 			t.Errorf("%s: the lock is still valid, want it expired", name)
 		}

@@ -53,7 +53,7 @@ type NodeEvent struct {
 func newLockEvent(ctx context.Context, l *Lock, took time.Duration, err error) LockEvent {
 	return LockEvent{
 		Context: ctx, Resource: l.Resource(), Carry: l.carry, Fence: l.Fence(),
-		Duration: took, Held: l.m.age(l, time.Now()), Err: err,
+		Duration: took, Held: l.lease.age(time.Now()), Err: err,
 	}
 }
 

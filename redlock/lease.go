@@ -13,7 +13,7 @@ import (
 type lease struct {
 	// These are constant once the lock is held.
 	ttl        time.Duration
-	acquiredAt time.Duration // the start of the winning attempt, as the time since Manager.createdAt
+	acquiredAt time.Time // the start of the winning attempt
 	maxHold    time.Duration
 
 	slot timers.Slot // in the scheduler
@@ -71,8 +71,9 @@ func (ls *lease) remaining() (time.Duration, error) {
 func (ls *lease) extend(until time.Time) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	valid := ls.cause == nil && before(time.Now(), ls.until)
-	if valid && until.After(ls.until) {
+	now := time.Now()
+	valid := ls.cause == nil && before(now, ls.until)
+	if valid && outlasts(now, until, ls.until) {
 		ls.until = until
 	}
 }
@@ -228,15 +229,13 @@ func (ls *lease) resetRepairDelay() {
 
 // validUntil returns the end of the validity that a TTL gives l, counted from start.
 func (m *Manager) validUntil(l *Lock, start time.Time, ttl time.Duration) time.Time {
-	return start.Add(min(m.cfg.validity(ttl), l.lease.maxHold-m.age(l, start)))
+	return start.Add(min(m.cfg.validity(ttl), l.lease.maxHold-l.lease.age(start)))
 }
 
-// age returns how long l has been held at time t.
-func (m *Manager) age(l *Lock, t time.Time) time.Duration {
-	return t.Sub(m.createdAt) - l.lease.acquiredAt
-}
+// age returns how long the lock has been held at time t.
+func (ls *lease) age(t time.Time) time.Duration { return passed(ls.acquiredAt, t) }
 
 // atMaxHold reports whether the validity of l has reached the limit set by WithMaxHold.
 func (m *Manager) atMaxHold(l *Lock) bool {
-	return !l.record.NoExpiry && m.age(l, l.Until()) >= l.lease.maxHold
+	return !l.record.NoExpiry && l.lease.age(l.Until()) >= l.lease.maxHold
 }

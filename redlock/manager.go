@@ -38,7 +38,6 @@ import (
 // arguments of a constructor, such as [New] or [ParseNodes], are kept as they are.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
-	createdAt time.Time
 	log       *slog.Logger
 	hooks     Hooks
 	events    *tasks.Events

@@ -41,6 +41,7 @@ func WithAutoRenew() LockOption { return lockOptionFunc(func(o *lockOptions) { o
 // WithMaxHold ends the lock with [ErrExpired] at most d after it was acquired, however often it is extended.
 // The resource stays locked for [Config.Margin] after that, or until [Manager.Close], and is then released.
 // Unlock does not shorten that time. A d below 100µs is an error, because it probably lacks its unit.
+// A sleep of the machine counts towards d, and so does a jump ahead of its clock.
 //
 // During the margin, another manager that tries the same [WithToken] gets [ErrAlreadyHeld]. It must not call
 // [Manager.Resume], although that error suggests it, because the release that is due would delete its keys.

@@ -75,7 +75,7 @@ func (a *acquisition) newLock(start time.Time) *Lock {
 		carry:  o.carry,
 		lease: lease{
 			ttl:        o.ttl,
-			acquiredAt: start.Sub(m.createdAt),
+			acquiredAt: start,
 			maxHold:    cmp.Or(o.maxHold, 2*node.MaxTTL),
 			autoRenew:  o.autoRenew,
 		},

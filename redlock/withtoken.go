@@ -233,20 +233,23 @@ func (c *chosenToken) noteGrant(start time.Time, ttl time.Duration) {
 	}
 	c.lock.lease.mu.Lock()
 	defer c.lock.lease.mu.Unlock()
-	if until := start.Add(ttl - drift(ttl, c.m.cfg.DriftFactor)); until.After(c.keysUntil) {
+	if until := start.Add(ttl - drift(ttl, c.m.cfg.DriftFactor)); outlasts(time.Now(), until, c.keysUntil) {
 		c.keysUntil = until
 	}
 }
 
 // releaseDeadline returns the last moment to send the release of an expired lock: just after the margin,
-// and early enough to arrive before the keys expire.
+// and early enough to arrive before the keys expire. A sleep may separate the readings of these two bounds, so
+// they are compared by the time that remains.
 func (c *chosenToken) releaseDeadline() time.Time {
 	ls := &c.lock.lease
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	delay := c.m.cfg.timeouts(ls.ttl).Straggler
-	beforeExpiry := c.keysUntil.Sub(ls.until) - min(delay, vote.MaxStragglerWait)
-	return ls.until.Add(min(c.m.cfg.Margin+delay, beforeExpiry))
+	afterMargin := ls.until.Add(c.m.cfg.Margin + delay)
+	beforeExpiry := c.keysUntil.Add(-min(delay, vote.MaxStragglerWait))
+	now := time.Now()
+	return now.Add(min(remaining(now, afterMargin), remaining(now, beforeExpiry)))
 }
 
 // releaseExpired releases the keys of an expired lock, or leaves them to expire if it is too late, as after a

@@ -1,4 +1,5 @@
-// Package faketime lets time pass in a [synctest] bubble, where that takes no real time.
+// Package faketime lets time pass in a [synctest] bubble, where that takes no real time. It also imitates a
+// step of the wall clock.
 package faketime
 
 import (
