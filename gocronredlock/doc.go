@@ -23,14 +23,16 @@
 //   - Runs that are due within one TTL after the owner crashes are late or skipped. Failed and
 //     interrupted runs are not repeated.
 //   - A waiting trigger is dropped, with an error, if its own job is removed or stopped, or is updated
-//     under a Locker. An Elector passes it to the updated job.
+//     under a Locker. An Elector passes it to the updated job. A trigger is also dropped if its machine
+//     sleeps for more than the TTL during the wait, or if the clock jumps that far ahead.
 //   - With an Elector, jobs that share a name or use [gocron.WithContext] share one record of the last
 //     run, so a change of leader can skip one of them because another has just run. To avoid
 //     WithContext, pass the context to the task as an argument.
 //   - Under [gocron.WithLimitConcurrentJobs], a waiting trigger occupies a slot. A Locker that owns a job
 //     therefore does not wait for the owners of others, and a run is lost if its owner leaves just before it.
 //   - Under [gocron.LimitModeWait], a trigger that has queued for longer than the TTL can repeat the run
-//     of an owner that has left.
+//     of an owner that has left. In any mode, so can the trigger of a standby that fires late because its
+//     machine has slept.
 //   - A DurationJob continues in the new owner's phase, so one interval is shorter, or up to twice as long.
 //   - RunNow is skipped on an instance that is not the owner. If the owner leaves after a RunNow, a run
 //     that is due within the window of that one is lost.

@@ -56,9 +56,11 @@ func (t *trigger) patience() time.Duration {
 	return t.reach()
 }
 
-// stale reports whether t has waited so long since its last poll that a mark may have come and gone.
+// stale reports whether t has waited so long since its last poll that a mark may have come and gone. As for a
+// lock, the clock that shows more counts, because the monotonic one stops while the machine sleeps.
 func (t *trigger) stale() bool {
-	return !t.polledAt.IsZero() && time.Since(t.polledAt) > max(t.ttl, pollInterval)
+	waited := max(time.Since(t.polledAt), time.Since(t.polledAt.Round(0)))
+	return !t.polledAt.IsZero() && waited > max(t.ttl, pollInterval)
 }
 
 // mayRetry reports whether t outlives err. A trigger that has waited does, until it is stale.
