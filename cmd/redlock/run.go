@@ -66,7 +66,7 @@ func (r *runner) run(ctx context.Context) error {
 		})
 		defer r.waitNotice.Stop()
 		return r.conclude(ctx, r.lockAndExecute(ctx, m))
-	}, r.warnOfNodes())
+	}, redlock.WithHooks(redlock.Hooks{Refused: r.reportHolder(), NodeDown: r.warnOfNodes()}))
 }
 
 // execute runs the command under lock, and records the outcome.
@@ -108,6 +108,27 @@ func (r *runner) failureStatus(err error) int {
 	return statusSystem
 }
 
+// reportHolder returns a hook that says once, under --verbose, that the lock is held. Every way of acquiring the
+// lock starts with an attempt that does not wait, so its refusal is reported at once.
+func (r *runner) reportHolder() func(redlock.LockEvent) {
+	if !r.flags.flock.verbose || r.flags.likeFlock() {
+		return nil
+	}
+	var once sync.Once
+	return func(e redlock.LockEvent) {
+		if e.Resource != r.name || !failure.IsContended(e.Err) { // a schedule also acquires marks
+			return
+		}
+		once.Do(func() {
+			if votes, ok := errors.AsType[*redlock.QuorumError](e.Err); ok && votes.Holder != "" {
+				logf("%q is held by %q", r.name, votes.Holder)
+			} else {
+				logf("%q is held", r.name)
+			}
+		})
+	}
+}
+
 // reportConflict uses the words of flock(1) under --verbose.
 func (r *runner) reportConflict() {
 	switch {
@@ -138,18 +159,18 @@ func (r *runner) warnOfMissingName() {
 	}
 }
 
-// warnOfNodes returns hooks that report each node once: one that is misconfigured always, and one that is down
+// warnOfNodes returns a hook that reports each node once: one that is misconfigured always, and one that is down
 // under --verbose. A quorum hides both until the next node fails.
-func (r *runner) warnOfNodes() redlock.Option {
+func (r *runner) warnOfNodes() func(redlock.NodeEvent) {
 	var reported sync.Map
-	return redlock.WithHooks(redlock.Hooks{NodeDown: func(e redlock.NodeEvent) {
+	return func(e redlock.NodeEvent) {
 		if len(r.cfg.Nodes) == 1 || !r.flags.flock.verbose && !errors.As(e.Err, new(*redlock.ConfigError)) {
 			return // the error of the lock says it for a single node
 		}
 		if _, again := reported.LoadOrStore(e.Node, true); !again {
 			logf("warning: node %s does not vote: %s", e.Node, printable(e.Err.Error()))
 		}
-	}})
+	}
 }
 
 // conclude returns the outcome, given the error of acquiring or releasing the lock.

@@ -92,7 +92,7 @@ func (f *runFlags) validate(cmd *cobra.Command, args []string) (err error) {
 	return cmp.Or(f.schedule.validate(cmd.Flags()), f.flock.validate())
 }
 
-// likeFlock reports whether a command that cannot be executed is treated as in flock(1).
+// likeFlock reports whether the line has the form of flock(1), and so gets its output and its statuses.
 func (f *runFlags) likeFlock() bool { return !f.operands.dashed && !f.schedule.given() }
 
 // lockOptions returns opts and the options that apply to every attempt.

@@ -4,6 +4,7 @@ package cli_test
 
 import (
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"syscall"
@@ -59,6 +60,33 @@ func TestRun_Conflict(t *testing.T) {
 	holder.wait(7)
 	waiter.wait(0, "ran")
 	b.run("redlock run -w 1ns job -- echo ran", 0, "ran")
+}
+
+// Under --verbose, one line on standard error names the holder before any wait, except in the form of flock(1).
+func TestRun_VerboseHolder(t *testing.T) {
+	b := newBed(t, 1)
+	host, err := os.Hostname()
+	require.NoError(t, err)
+	for _, flags := range []string{"", "-w 1h", "-s", "--id 1 -w 1h", "--once 1h -w 1h"} {
+		holder := b.hold()
+		held := fmt.Sprintf(`redlock: "job" is held by "%s:%d"`+"\n", host, holder.cmd.Process.Pid)
+		for args, want := range map[string]string{
+			"-n job -- true":     held + "redlock: failed to get lock\n",
+			"-w 0.1 job -- true": held + "redlock: timeout while waiting to get lock\n",
+			"-n job true":        "redlock: failed to get lock\n",
+		} {
+			require.Equal(t, "the output of "+args, b.run("redlock run --verbose "+args, 1), want)
+		}
+		waiter := b.start("redlock run --verbose " + flags + " job -- true >/dev/null")
+		waiter.expect(held)
+		holder.send("\n")
+		holder.wait(7)
+		require.Equal(t, "standard error with "+flags, waiter.wait(0), held)
+	}
+	b.run("redlock run -s job -- redlock run --verbose -n job -- true", 1, `"job" is held`+"\n")
+	require.Equal(t, "standard error for a free lock", b.run("redlock run --verbose job -- true >/dev/null", 0), "")
+	require.Equal(t, "the output of a skipped run", b.run("redlock run --verbose --once 1h job -- true", 0),
+		`redlock: "job" has already run in this period`+"\n")
 }
 
 // A command keeps the lock beyond its TTL, also with a minority down.
