@@ -15,10 +15,11 @@ import (
 
 // scheduleFlags make several machines share the runs of a scheduled job.
 type scheduleFlags struct {
-	every, retention, once duration
-	at                     instant
-	id                     singleValue
-	skipStatus             int
+	every, once period
+	retention   duration
+	at          instant
+	id          singleValue
+	skipStatus  int
 }
 
 func (f *scheduleFlags) register(flags *pflag.FlagSet) {
@@ -57,6 +58,22 @@ func (f *scheduleFlags) validate(flags *pflag.FlagSet) error {
 		return errors.New("--retention and --skip-exit-code need --every, --at or --id")
 	}
 	return nil
+}
+
+// A period is a duration between runs. It replaces the usual advice to write months as days, because a monthly
+// job would be skipped whenever two of its runs fell into one period. TestSchedule_Months in test/cli fails if
+// the text of that advice changes.
+type period struct{ duration }
+
+func (p *period) Set(text string) error {
+	err := p.duration.Set(text)
+	if err == nil {
+		return nil
+	}
+	if cause, _, advisesDays := strings.Cut(err.Error(), "use days"); advisesDays {
+		return errors.New(cause + "for a monthly or yearly job, use --every 1m (one minute) in a crontab, or --id")
+	}
+	return err
 }
 
 // An instant is a flag for a time with a zone, which means the same on every machine.

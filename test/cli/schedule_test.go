@@ -156,6 +156,18 @@ func TestSchedule_NotStarted(t *testing.T) {
 	b.run("redlock run --id 1 --skip-exit-code 9 job -- true", 9)
 }
 
+// A period in months or years is refused without the advice to use days, which would skip runs.
+func TestSchedule_Months(t *testing.T) {
+	b := newBed(t, 0)
+	for _, flags := range []string{"--every 1month", "--every 1M", "--every '2 years'", "--once 1mo"} {
+		out := b.run("redlock run "+flags+" job -- true", 64, "--every 1m", "crontab", "--id")
+		if strings.Contains(out, "days") || strings.Contains(out, "30d") {
+			t.Errorf("%s: the message advises days: %s", flags, out)
+		}
+	}
+	b.run("redlock run --id 1 --retention 1month job -- true", 64, "use days, as in 30d")
+}
+
 // A skipped run is silent, except under --verbose.
 func TestSchedule_Verbose(t *testing.T) {
 	b := newBed(t, 1)
