@@ -82,3 +82,21 @@ func TestQuorumError_HolderValues(t *testing.T) {
 		require.Equal(t, "the error shows the token", strings.Contains(fmt.Sprintf("%v %#v", err, err), first), false)
 	})
 }
+
+// Every exported error prints from its exported fields alone, as a mock returns it.
+func TestErrors_Literal(t *testing.T) {
+	t.Parallel()
+	const noVotes = " (0 yes, 0 no, 0 failed of 0 nodes)"
+	for want, err := range map[string]error{
+		"redlock: failed" + noVotes:          &redlock.QuorumError{},
+		`redlock: held by "web-1"` + noVotes: &redlock.QuorumError{Holder: "web-1"},
+		`redlock: "a": failed` + noVotes:     &redlock.QuorumError{Resource: "a"},
+		`redlock: lock "a": failed (1 yes, 2 no, 0 failed of 3 nodes)`: &redlock.QuorumError{
+			Op: "lock", Resource: "a", Yes: 1, No: 2, Total: 3,
+		},
+		"a:6379: failed":         &redlock.NodeError{Node: "a:6379"},
+		"redlock: ttl: too long": &redlock.ConfigError{Field: "ttl", Msg: "too long"},
+	} {
+		require.Equal(t, "Error", err.Error(), want)
+	}
+}
