@@ -2,7 +2,7 @@
 // ([Election]), scheduled jobs that run on one machine ([Job], [Once]), locks on several resources ([LockAll]) and a
 // semaphore ([Semaphore]).
 //
-// The recipes use only the public API of package redlock, so they work on every kind of node and
+// The recipes are built on the locks of package redlock, so they work on every kind of node and
 // share its limits: a process that is paused beyond its lock's validity can act after another has
 // taken over. Pass [redlock.WithFence] if the protected resource can check a fencing token.
 //

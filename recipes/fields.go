@@ -6,8 +6,8 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// The recipes use only the public API, where the Field of a ConfigError is all that tells its causes apart.
-// This file has their only use of its text, and fields_test.go provokes each of these errors from the library.
+// The Field of a ConfigError is all that tells its causes apart.
+// This file has the only use of its text, and fields_test.go provokes each of these errors from the library.
 
 // ttlError reports whether err means that the manager's settings do not allow a TTL.
 func ttlError(err error) (*redlock.ConfigError, bool) {
