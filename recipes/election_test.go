@@ -2,7 +2,11 @@ package recipes_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"io"
+	"net"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -147,6 +151,53 @@ func TestElection_Outage(t *testing.T) {
 		faketime.Sleep(8 * time.Second)
 		require.Equal(t, "IsLeader", e.IsLeader(), true)
 	})
+}
+
+// The alert "internal error" of a TLS proxy is an outage. Run reports it, and leads after it.
+func TestElection_TLSInternalError(t *testing.T) {
+	const outage = 8 * time.Second
+	issuer := httptest.NewTLSServer(nil) // only for its certificate
+	issuer.Close()
+	simulate(t, func(t *testing.T, n *network) {
+		start := time.Now()
+		proxy := &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+			if time.Since(start) < outage {
+				return nil, errors.New("no certificate is loaded")
+			}
+			return &issuer.TLS.Certificates[0], nil
+		}}
+		m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{
+			{Host: n.nodes[0].Address(), TLSConfig: &tls.Config{InsecureSkipVerify: true}, Dialer: n.tlsProxy(proxy)},
+		}})
+		require.NoError(t, err)
+		t.Cleanup(func() { m.Close(t.Context()) })
+		e := recipes.NewElection(m, "leader")
+		errs := errorsOf(e)
+		campaign(t, e, work(time.Hour))
+
+		faketime.Sleep(outage + 3*time.Second) // a probe of the node, and the longest backoff
+		require.Equal(t, "IsLeader", e.IsLeader(), true)
+		require.ErrorContains(t, require.Receive(t, "OnError", errs), "no quorum", "tls: internal error")
+	})
+}
+
+// tlsProxy returns a Dialer that reaches the nodes through a proxy that terminates TLS.
+func (n *network) tlsProxy(config *tls.Config) func(context.Context, string, string) (net.Conn, error) {
+	forward := func(to, from net.Conn) {
+		io.Copy(to, from)
+		to.Close()
+	}
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		node, err := n.net.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		ours, theirs := net.Pipe()
+		client := tls.Server(theirs, config)
+		go forward(node, client)
+		go forward(client, node)
+		return ours, nil
+	}
 }
 
 // A misconfigured majority ends Run, and a misconfigured minority does not.

@@ -90,6 +90,9 @@ func (cfg *Config) Explain(err error) error {
 	if expired := expiredCertificate(err); expired != nil { // an outage, because only the server can renew it
 		return fmt.Errorf("connect: %w", expired)
 	}
+	if strings.Contains(err.Error(), "remote error: tls: internal error") { // an outage, as of a proxy that is reloading
+		return fmt.Errorf("connect: %w", Sanitize(err))
+	}
 	for _, known := range knownFaults {
 		if !IsDialError(err) && regexp.MustCompile(known.pattern).MatchString(err.Error()) {
 			detail := strings.TrimPrefix(Sanitize(err).Error(), errTLSHandshake.Error()+": ")
