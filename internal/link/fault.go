@@ -36,6 +36,7 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 	{"cluster has no nodes", "", "is a member of a cluster that serves no slots"},
 	{"x509: certificate is .*valid for|x509: cannot validate", "tls_server_name", "has a certificate for another name"},
 	{"unknown authority", "ssl_ca_certs", "has a certificate from an unknown CA"},
+	{"remote error: tls: (protocol version not supported|unrecognized name)", "tls", "failed the TLS handshake"},
 	{"remote error: tls", "ssl_certfile", "requires a valid client certificate"},
 	{"tls: ", "tls", "failed the TLS handshake"},
 }

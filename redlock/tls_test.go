@@ -1,0 +1,76 @@
+package redlock_test
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// alerting returns a Dialer whose server answers each handshake with a fatal alert. See RFC 8446, section 6.
+func alerting(code byte) func(context.Context, string, string) (net.Conn, error) {
+	const alertRecord, length, fatal = 21, 2, 2
+	return func(context.Context, string, string) (net.Conn, error) {
+		ours, theirs := net.Pipe()
+		go io.Copy(io.Discard, theirs)
+		go theirs.Write([]byte{alertRecord, 3, 3, 0, length, fatal, code})
+		return ours, nil
+	}
+}
+
+// On every kind of node, an alert is blamed on the setting that can cause it, or else is an outage.
+func TestTLS_Alerts(t *testing.T) {
+	t.Parallel()
+	type alert struct {
+		code                 byte
+		field, sentinelField string // empty for an outage
+	}
+	const certFile = "nodes[0].ssl_certfile"
+	forEachCase(t, 1, redlock.Config{}, map[string]alert{
+		"internal error":       {code: 80},
+		"protocol version":     {70, "nodes[0].tls", "nodes[0].sentinel_tls"},
+		"unrecognized name":    {112, "nodes[0].tls", "nodes[0].sentinel_tls"},
+		"handshake failure":    {40, certFile, certFile},
+		"expired certificate":  {45, certFile, certFile},
+		"certificate required": {116, certFile, certFile},
+	}, func(t *testing.T, r *rig, c alert) {
+		defer faketime.Sleep(time.Minute) // go-redis does not wait for its background dials
+		dial := alerting(c.code)
+		client := r.newClient(redis.Options{
+			Addr: "client:6379",
+			Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
+				conn, err := dial(ctx, network, address)
+				return tls.Client(conn, &tls.Config{ServerName: "client"}), err
+			},
+		})
+		for node, want := range map[*redlock.Node]string{
+			{Client: client}:                                                         c.field,
+			{Host: "h", TLS: true, Dialer: dial}:                                     c.field,
+			{Cluster: []string{"h"}, TLS: true, Dialer: dial}:                        c.field,
+			{Sentinels: []string{"h"}, Master: "m", SentinelTLS: true, Dialer: dial}: c.sentinelField,
+		} {
+			m := r.newManager(redlock.Config{Nodes: []redlock.Node{*node}})
+			_, err := m.Lock(t.Context(), "a")
+			require.NoError(t, m.Close(t.Context()))
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.ErrorContains(t, err, tls.AlertError(c.code).Error())
+			var field string
+			if bad, ok := errors.AsType[*redlock.ConfigError](err); ok {
+				field = bad.Field
+			}
+			if field != want || strings.Contains(err.Error(), "perhaps") {
+				t.Errorf("Lock on %v = %v, want the field %q and no guess", node, err, want)
+			}
+		}
+	})
+}
