@@ -207,7 +207,7 @@ func (s *sentinelResolver) newErrorLocked(reports []sentinelReport) error {
 		if fault, ok := errors.AsType[*link.Fault](r.err); ok && !forgotten && setting == "" {
 			setting = cmp.Or(fault.Setting, "sentinels")
 		}
-		reasons[i] = s.addresses[i] + " " + r.err.Error()
+		reasons[i] = s.addresses[i] + " " + strings.ReplaceAll(r.err.Error(), link.EnableTLS, link.EnableSentinelTLS)
 	}
 	msg := fmt.Sprintf("no Sentinel reports the master %q: %s", s.master, strings.Join(reasons, "; "))
 	if setting == "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -70,6 +71,31 @@ func TestTLS_Alerts(t *testing.T) {
 			}
 			if field != want || strings.Contains(err.Error(), "perhaps") {
 				t.Errorf("Lock on %v = %v, want the field %q and no guess", node, err, want)
+			}
+		}
+	})
+}
+
+// However a Sentinel refuses plain text, the hint names sentinel_tls, whether or not the master uses TLS.
+func TestTLS_SentinelHint(t *testing.T) {
+	t.Parallel()
+	always := func(action fakeredis.Action) func(*fakeredis.Node) {
+		return func(n *fakeredis.Node) { n.OnCommand(func(fakeredis.Command) fakeredis.Action { return action }) }
+	}
+	forEachCase(t, 1, redlock.Config{}, map[string]func(*fakeredis.Node){
+		"disconnect": always(fakeredis.Action{CutReply: true}),
+		"error":      always(fakeredis.Action{Reply: "-ERR unencrypted connection is prohibited\r\n"}),
+		"garbage":    always(fakeredis.Action{Reply: "\x15\x03\x01\r\n"}),
+		"silence":    (*fakeredis.Node).Pause,
+	}, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
+		sentinel := r.net.StartSentinel(t, "10.0.1.1:26379", nodeAddress(0))
+		refuse(sentinel.Node)
+		for _, masterTLS := range []bool{false, true} {
+			node := redlock.Node{Sentinels: []string{sentinel.Address()}, Master: fakeredis.MasterName, TLS: masterTLS}
+			err := r.newManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: time.Second}).Ping(t.Context())
+			require.ErrorContains(t, err, "sentinel_tls=true")
+			if strings.Contains(err.Error(), "rediss://") {
+				t.Errorf("Ping = %v, want no advice to use rediss://", err)
 			}
 		}
 	})

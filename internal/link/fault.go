@@ -24,10 +24,18 @@ type Fault struct {
 
 func (f *Fault) Error() string { return f.Problem }
 
+// Hints name these ways to enable TLS. The scheme alone does not cover the Sentinels.
+const (
+	EnableTLS         = "rediss://"
+	EnableSentinelTLS = "sentinel_tls=true"
+)
+
+const requiresTLS = "requires TLS (" + EnableTLS + ")"
+
 // knownFaults recognizes faults by the error texts of go-redis, crypto/tls and servers.
 var knownFaults = []struct{ pattern, setting, problem string }{
-	{"redis: (can't parse|invalid reply)|unexpected reply", "", "is not a Redis server, or requires TLS (rediss://)"},
-	{"unencrypted connection is prohibited", "tls", "requires TLS (rediss://)"}, // Redis Cloud
+	{"redis: (can't parse|invalid reply)|unexpected reply", "", "is not a Redis server, or " + requiresTLS},
+	{"unencrypted connection is prohibited", "tls", requiresTLS}, // Redis Cloud
 	{"WRONGPASS|NOAUTH|invalid password|without any password", "password", "rejected the user name or password"},
 	{"DENIED", "password", "is in protected mode and needs a password"},
 	{"NOPERM", "username", "denied the handshake to this ACL user"},
@@ -114,7 +122,7 @@ func (cfg *Config) hint(err error) string {
 	case errors.Is(err, errTLSHandshake):
 		return " (perhaps it does not use TLS)"
 	case IsDisconnect(err) && cfg.TLS("") == nil:
-		return " (perhaps it requires TLS, with rediss://, or has just stopped)"
+		return " (perhaps it requires TLS, with " + EnableTLS + ", or has just stopped)"
 	case IsDisconnect(err):
 		return " (perhaps it requires a client certificate, or has just stopped)"
 	}

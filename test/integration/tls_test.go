@@ -93,6 +93,27 @@ func (q *quorum) wantHint(t *testing.T, nodes any, words string) {
 	})
 }
 
+// If the Sentinels require TLS and only the master has it, the hint names the setting that makes locking work.
+func TestTLS_SentinelHint(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	secure := &servers.TLS{CA: ca, Cert: ca.Server(t)}
+	q, s := behindSentinel(t, servers.SentinelOptions{TLS: secure, Master: servers.Options{TLS: secure}})
+	uri := "rediss://" + strings.Join(s.Addrs(), ",") + "?ssl_ca_certs=" + url.QueryEscape(ca.File(t)) + "&master="
+	const advice = "sentinel_tls=true"
+	q.wantHint(t, named(func(master string) any { return uri + master }), advice)
+	q.wantLocks(t, named(func(master string) any { return uri + master + "&" + advice }), 0)
+
+	mappings := named(func(master string) any {
+		return mapping{"sentinels": s.Addrs(), "master": master, "ssl": true, "ssl_ca_certs": ca.File(t)}
+	})
+	q.wantHint(t, mappings, advice)
+	for _, node := range mappings {
+		node.(mapping)["sentinel_tls"] = true
+	}
+	q.wantLocks(t, mappings, 0)
+}
+
 // A server with a bad certificate is refused unless verification is off. TLS to a plain server fails
 // with a hint.
 func TestTLS_BadCertificate(t *testing.T) {
