@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -55,6 +56,35 @@ func TestNew_EvenNodes(t *testing.T) {
 		_, err := redlock.New(redlock.Config{Nodes: nodes}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		if err != nil || strings.Contains(log.String(), "odd number") != (n%2 == 0) {
 			t.Errorf("New with %d nodes = %v and logged %q, want a warning only for an even number", n, err, &log)
+		}
+	}
+}
+
+// New warns if a node uses TLS, but sends the password of its Sentinels without it.
+func TestNew_SentinelPassword(t *testing.T) {
+	t.Parallel()
+	literal := &redlock.Node{Sentinels: []string{"s"}, Master: "m", SentinelPassword: "s3cret", TLSConfig: new(tls.Config)}
+	for input, warnings := range map[any]int{
+		literal: 1,
+		`{"sentinels": ["s"], "master": "m", "ssl": true, "sentinel_password": "s3cret"}`: 1,
+
+		"rediss://s?master=m&sentinel_password=s3cret":           1,
+		"redis+sentinel://s/m?tls=true&sentinel_password=s3cret": 1,
+		"redis://:s3cret@s?master_name=m&tls=true":               1,
+
+		"rediss://s?master=m&sentinel_password=s3cret&sentinel_tls=true": 0,
+		"rediss+sentinel://s/m?sentinel_password=s3cret":                 0,
+		"rediss://:s3cret@s?master_name=m":                               0,
+		"rediss://:s3cret@s?master=m&sentinel_username=u":                0,
+		"redis://s?master=m&sentinel_password=s3cret":                    0,
+	} {
+		nodes, err := redlock.ParseNodes(input)
+		require.NoError(t, err)
+		var log strings.Builder
+		_, err = redlock.New(redlock.Config{Nodes: nodes}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		require.NoError(t, err)
+		if strings.Count(log.String(), "sentinel_tls") != warnings || strings.Contains(log.String(), "s3cret") {
+			t.Errorf("New with %v logged %q, want %d warnings and no password", input, &log, warnings)
 		}
 	}
 }

@@ -213,6 +213,33 @@ func TestDoctor_SentinelReplicas(t *testing.T) {
 	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "add replicas=1", "set restart_guard")
 }
 
+// If TLS covers only the master, doctor names sentinel_tls on either port of a Sentinel, and passes once that is set.
+func TestDoctor_SentinelTLS(t *testing.T) {
+	b := newBed(t, 0)
+	ca := servers.NewCA(t)
+	secure := &servers.TLS{CA: ca, Cert: ca.Server(t)}
+	options := servers.SentinelOptions{Password: password, Master: servers.Options{TLS: secure}}
+	plainAddr := servers.StartSentinels(t, servers.Installed, options).Addrs()[0]
+	options.TLS = secure
+	tlsAddr := servers.StartSentinels(t, servers.Installed, options).Addrs()[0]
+	trusted, login := "&ssl_ca_certs="+ca.File(t), "&sentinel_password="+password
+
+	b.nodes = "rediss://" + tlsAddr + "?master=leader" + trusted
+	out := b.run("redlock doctor --json", 1, "requires TLS", "sentinel_tls=true")
+	b.requireFindings(out, counts{"reachability failed": 1, "encryption warning": 0})
+	require.Equal(t, "doctor advises rediss://", strings.Contains(out, "rediss://"), false)
+
+	b.nodes = "rediss://" + plainAddr + "?master=leader" + trusted + login
+	out = b.run("redlock doctor --json", 0, "sent unencrypted", "sentinel_tls=true")
+	b.requireFindings(out, counts{"encryption warning": 1, "sentinels warning": 1, "quorum ok": 1})
+
+	b.nodes = "rediss://" + tlsAddr + "?master=leader&sentinel_tls=true" + trusted + login
+	b.doctor(0, counts{"encryption warning": 0, "quorum ok": 1})
+
+	b.nodes = "redis://" + plainAddr + "?master=leader" + login
+	b.doctor(1, counts{"encryption warning": 0})
+}
+
 // promptReplicas are persistent servers whose replicas acknowledge writes as soon as they are online.
 var promptReplicas = servers.Options{Durable: true, Config: []string{"repl-diskless-sync no"}}
 

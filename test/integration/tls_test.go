@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"os"
 	"slices"
@@ -112,6 +113,28 @@ func TestTLS_SentinelHint(t *testing.T) {
 		node.(mapping)["sentinel_tls"] = true
 	}
 	q.wantLocks(t, mappings, 0)
+}
+
+// On the plain ports of Sentinels with a password, locking works with a warning. Following its advice ends that.
+func TestTLS_SentinelPassword(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	secure := &servers.TLS{CA: ca, Cert: ca.Server(t)}
+	options := servers.SentinelOptions{Password: "s3cret", Master: servers.Options{TLS: secure}}
+	plainAddr := servers.StartSentinels(t, servers.Default, options).Addrs()[0]
+	options.TLS = secure
+	tlsAddr := servers.StartSentinels(t, servers.Default, options).Addrs()[0]
+	query := "?master=leader&sentinel_password=s3cret&ssl_ca_certs=" + url.QueryEscape(ca.File(t))
+	for uri, warnings := range map[string]int{
+		"rediss://" + plainAddr + query:                      1,
+		"rediss://" + tlsAddr + query + "&sentinel_tls=true": 0,
+	} {
+		var log strings.Builder
+		m := openConfig(t, patient(redlock.Config{Nodes: []redlock.Node{parse(t, uri)}}),
+			redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		require.Equal(t, "warnings for "+uri, strings.Count(log.String(), "sentinel_tls"), warnings)
+		require.NoError(t, cycle(t.Context(), m, newResource(t)))
+	}
 }
 
 // A server with a bad certificate is refused unless verification is off. TLS to a plain server fails

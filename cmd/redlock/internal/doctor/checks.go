@@ -87,6 +87,17 @@ func sentinels(n redlock.Node, alone bool) verdict {
 	return verdict{}
 }
 
+// encryption returns the verdict on a node whose TLS leaves out the Sentinels' password, or the zero verdict.
+// [redlock.New] warns about the same nodes.
+func encryption(n redlock.Node) verdict {
+	masterTLS := n.TLS || n.TLSConfig != nil
+	if masterTLS && !n.SentinelTLS && n.SentinelPassword != "" {
+		const detail = "the Sentinels' password is sent unencrypted, because TLS covers only the master"
+		return verdict{Warning, detail, "add sentinel_tls=true to the node, and list the Sentinels' TLS ports"}
+	}
+	return verdict{}
+}
+
 // replicas returns the verdict on a node that one failed server can stop, or on a cluster that does not wait for
 // its replicas, or else the zero verdict. It is for the only node, because a quorum tolerates both.
 func (n *node) replicas() verdict {

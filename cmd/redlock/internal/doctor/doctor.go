@@ -43,6 +43,9 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 		if v := sentinels(n.config, len(nodes) == 1); v != (verdict{}) {
 			all.add(name, "", "sentinels", v)
 		}
+		if v := encryption(n.config); v != (verdict{}) {
+			all.add(name, "", "encryption", v)
+		}
 		if v := n.replicas(); v != (verdict{}) && len(nodes) == 1 {
 			all.add(name, "", "replicas", v)
 		}
