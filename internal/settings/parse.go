@@ -121,6 +121,8 @@ func parseString(text, field string) (Node, error) {
 		return Node{}, errorf(field, msgIndented)
 	case hasSeveralNodes(text):
 		return Node{}, errorf(field, msgSeveral)
+	case hasMistypedTLSScheme(text):
+		return Node{}, errorf(field, `invalid address: the scheme must be followed by "://", as in rediss://`)
 	case hasScheme && isKnownScheme(scheme):
 		return parseURI(strings.ToLower(scheme), rest, field)
 	case strings.HasPrefix(socket, "/"):

@@ -33,6 +33,14 @@ func TestParseNode_Forms(t *testing.T) {
 		"/tmp/my redis%20.sock":                 {Socket: "/tmp/my redis%20.sock"},
 		"unix:/tmp/redis.sock":                  {Socket: "/tmp/redis.sock"},
 
+		// Hosts and users that resemble a scheme.
+		"rediss:6379":             {Host: "rediss", Port: 6379},
+		"rediss:7/1?password=p@w": {Host: "rediss", Port: 7, DB: 1, Password: "p@w"},
+		"redis:pw@h":              {Host: "h", Port: 6379, Username: "redis", Password: "pw"},
+		"redisson:pw@h":           {Host: "h", Port: 6379, Username: "redisson", Password: "pw"},
+		"rediss-app:pw@h":         {Host: "h", Port: 6379, Username: "rediss-app", Password: "pw"},
+		"redis://rediss:pw@h":     {Host: "h", Port: 6379, Username: "rediss", Password: "pw"},
+
 		// As people write them.
 		"valkey://h":               {Host: "h", Port: 6379},
 		"valkeys://h":              {Host: "h", Port: 6379, TLS: true},

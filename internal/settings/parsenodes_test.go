@@ -72,9 +72,30 @@ func TestParseNodes_ErrorCause(t *testing.T) {
 		`{"host": "h:s3cret"}`:                 "port must be a number",
 		`{"host": "redis://:s3cret@h"}`:        "URI is not allowed",
 	} {
-		_, err := ParseNodes(input)
-		if err == nil || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "s3cret") {
-			t.Errorf("%s: got %v, want %q and no secret", input, err, cause)
+		requireCause(t, input, cause)
+	}
+}
+
+// requireCause requires that ParseNodes refuses input, with an error that has the cause but not the password.
+func requireCause(t *testing.T, input any, cause string) {
+	t.Helper()
+	_, err := ParseNodes(input)
+	if err == nil || !strings.Contains(err.Error(), cause) || strings.Contains(err.Error(), "s3cret") {
+		t.Fatalf("%v: got %v, want %q and no secret", input, err, cause)
+	}
+}
+
+// A mistyped scheme that means TLS never yields a node without it, whether it stands alone or in a list.
+func TestParseNodes_MistypedTLSScheme(t *testing.T) {
+	for _, scheme := range []string{
+		"rediss", "REDISS", "valkeys", "rediss+cluster", "valkeys+cluster", "rediss+sentinel", "valkeys-sentinel",
+	} {
+		for _, separator := range []string{":/", "//", ":", "/", ";//", `:\\`} {
+			for _, rest := range []string{":s3cret@h", "u:s3cret@h:6380", ":s3cret@h?master_name=m"} {
+				for _, first := range []string{"", "redis://a,", "redis+cluster://a "} {
+					requireCause(t, first+scheme+separator+rest, `followed by "://"`)
+				}
+			}
 		}
 	}
 }
@@ -98,10 +119,6 @@ func TestParseNodes_ConnectionString(t *testing.T) {
 		{"password=s3cret,a:1", "HOST:PORT"},
 		{"redis://b " + azure, "HOST:PORT"},
 	} {
-		_, err := ParseNodes(c.input)
-		want := "rediss://:PASSWORD@" + c.address
-		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cret") {
-			t.Errorf("%v: got %v, want %q and no secret", c.input, err, want)
-		}
+		requireCause(t, c.input, "rediss://:PASSWORD@"+c.address)
 	}
 }

@@ -19,6 +19,11 @@ var (
 	hasMasterName = regexp.MustCompile(`(?i)(^|&)master[_-]?name=`).MatchString
 	isDurationKey = regexp.MustCompile(`_(timeout|backoff|time|lifetime|jitter)$`).MatchString
 	hasEscape     = regexp.MustCompile(`%[0-9A-Fa-f]{2}`).MatchString
+
+	// hasMistypedTLSScheme matches a scheme that means TLS, but lacks a part of its "://". It would pass for the
+	// user name of a node without TLS. A host of that name, as in rediss:6379, does not match.
+	hasMistypedTLSScheme = regexp.MustCompile(`(?i)(^|,)(rediss|valkeys)(\+cluster|[+-]sentinel)?` +
+		`(:/[^/]|//|(:[^/]|[/;\\])[^?]*@)`).MatchString
 )
 
 // parseURI parses a URI; rest is the part after "://". It does not use
