@@ -19,6 +19,10 @@ const (
 var (
 	isHostName = regexp.MustCompile(`^[\pL\p{Nd}_.][\pL\p{Nd}_.-]*$`).MatchString
 	isHostPort = regexp.MustCompile(`^([^:]+|\[.+\]):\d+$`).MatchString
+
+	// isURITail matches what remains if a list is split inside a password, such as /secret@host:6379/0. Without a
+	// port, the @ must be in the first element, because /run/redis@main is an ordinary path.
+	isURITail = regexp.MustCompile(`(@[^/]*:\d+|^/[^/]*@[^/]+)(/\d+)?$`).MatchString
 )
 
 func joinHostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
@@ -85,6 +89,10 @@ func checkSocketPath(socket string) error {
 		return errors.New("contains a question mark; to add settings, use unix:///path?db=1")
 	case strings.Contains(socket, ","):
 		return errors.New("contains a comma; a node has only one socket")
+	case strings.Contains(strings.ToLower(socket), "password="):
+		return errors.New("contains a password parameter; start the parameters with a question mark")
+	case isURITail(socket) && !strings.HasSuffix(socket, ".sock"):
+		return errors.New("looks like the end of a URI; percent-encode the password (/ as %2F, a space as %20)")
 	case strings.ContainsFunc(socket, unicode.IsControl), strings.ContainsRune(socket, utf8.RuneError):
 		return errors.New("contains a control character or invalid UTF-8")
 	}

@@ -100,6 +100,30 @@ func TestParseNodes_MistypedTLSScheme(t *testing.T) {
 	}
 }
 
+// A misplaced password does not become a part of a socket's name. A path can still contain @, & and a colon.
+func TestParseNodes_PasswordInSocket(t *testing.T) {
+	for input, cause := range map[string]string{
+		"unix:///r.sock&password=s3cret":           "password parameter",
+		"unix:///r.sock&db=1&Password=s3cret":      "password parameter",
+		`{"socket": "/r.sock;password=s3cret"}`:    "password parameter",
+		"redis://default:5,/s3cret@h:6379":         "percent-encode",
+		"redis://default:5,/x/s3cret@[::1]:6379/2": "percent-encode",
+		"redis://default:5,/s3cret@h.example.net":  "percent-encode",
+		"redis://default:5 /s3cret@h/2":            "percent-encode",
+	} {
+		requireCause(t, input, cause)
+	}
+	for _, path := range []string{
+		"/run/redis@2.sock", "/redis@2.sock", "/run/redis@main", "/run/redis@h:6379.sock", "/home/a@example.net/R&D/socket",
+	} {
+		for _, input := range []string{"redis://a," + path, "redis://a,unix://" + path} {
+			if nodes, err := ParseNodes(input); err != nil || names(nodes) != "a:6379 unix:"+path {
+				t.Errorf("ParseNodes(%q) = %s, %v; want the socket %s", input, names(nodes), err, path)
+			}
+		}
+	}
+}
+
 // A .NET connection string is refused with the URI that it stands for, wherever it is written.
 func TestParseNodes_ConnectionString(t *testing.T) {
 	const azure = "a.example.net:6380,password=s3cret/+x=,ssl=True,abortConnect=False"
