@@ -96,6 +96,7 @@ func TestMemory_Allocations(t *testing.T) {
 // A renewed lock occupies at most 400 bytes.
 func TestMemory_RenewedLock(t *testing.T) {
 	const locks = 3000
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // what the runtime keeps for each processor would count too
 	synctest.Test(t, func(t *testing.T) {
 		m := newStubManager(t, 1, func() (ours, theirs net.Conn, err error) {
 			ours, theirs = net.Pipe()
