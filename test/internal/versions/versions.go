@@ -33,6 +33,7 @@ const (
 	WithUnitCheck    = "1159c33586b67d0102c468e57953ba3de55a4a22" // a duration that lacks its unit is refused
 	WithPeriodCheck  = "b44c30aa9fee176f267d9cd528e0c0f25afc9146" // a period such as 86400000 is refused
 	WithSleepTimer   = "f318f53d89d570aa3761ab3bd800e66e0cf7f585" // the timer of a lock counts a sleep
+	WithBothClocks   = "e47f5e34bb427a82ec9ebdf6c6ad533c6bca52a8" // extensions and the age of a lock count a sleep too
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -57,6 +58,7 @@ var Releases = []Release{
 	{WithUnitCheck, "55a24b7a"},
 	{WithPeriodCheck, "55a24b7a"},
 	{WithSleepTimer, "55a24b7a"},
+	{WithBothClocks, "55a24b7a"},
 }
 
 // Current is the version of the working tree.
