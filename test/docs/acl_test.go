@@ -299,6 +299,39 @@ func TestACL_Shared(t *testing.T) {
 	requireNoDenials(t, u.server, "client|setinfo")
 }
 
+// The documented additional permission lets client_name take effect.
+func TestACL_ClientName(t *testing.T) {
+	t.Parallel()
+	for rules, named := range map[string]bool{documentedACL(t): false, additionalACL(t, "client_name"): true} {
+		server := servers.Start(t, servers.Default, servers.Options{Users: []string{rules}})
+		node := redlock.Node{Host: server.Addr, Username: "locker", Password: "secret", ClientName: "billing"}
+		m := newManager(t, redlock.Config{Nodes: []redlock.Node{node}, KeyPrefix: "lock:"})
+		require.NoError(t, m.Ping(t.Context()))
+		clients := server.Client.ClientList(t.Context()).Val()
+		require.Equal(t, "the connection has its name", strings.Contains(clients, " name=billing "), named)
+	}
+}
+
+// The documented user can neither acquire nor release a lock under another prefix.
+func TestACL_OtherPrefix(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	other := strings.NewReplacer("locker", "other", "~lock:", "~other:", ":lock:", ":other:").Replace(documentedACL(t))
+	server := servers.Start(t, servers.Default, servers.Options{Users: []string{documentedACL(t), other}})
+	connect := func(username string) *redlock.Manager {
+		node := redlock.Node{Host: server.Addr, Username: username, Password: "secret"}
+		return newManager(t, redlock.Config{Nodes: []redlock.Node{node}, KeyPrefix: "other:", TTL: time.Minute})
+	}
+	lock, err := connect("other").TryLock(ctx, "held")
+	require.NoError(t, err)
+
+	stranger := connect("locker")
+	_, err = stranger.TryLock(ctx, "free")
+	requirelock.ConfigError(t, err, "nodes[0].username")
+	requirelock.ConfigError(t, stranger.ForceUnlock(ctx, "held"), "nodes[0].username")
+	require.NoError(t, lock.Unlock(ctx))
+}
+
 // Without scripts, a node from a URI grants a lock that can be neither extended nor released. A client grants none.
 func TestACL_NoScripts(t *testing.T) {
 	t.Parallel()
