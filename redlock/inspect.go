@@ -111,7 +111,8 @@ func majorityTTL(holders vote.Votes) time.Duration {
 }
 
 // State is the result of [Manager.Inspect]. Its fields hold complete tokens, but printing it or
-// encoding it as JSON shortens them.
+// encoding it as JSON shortens them. They stay complete in YAML, and if package fmt prints
+// the State as an unexported field of another struct.
 type State struct {
 	Resource string
 	Locked   bool // the key exists on a majority of the nodes, whatever its value
