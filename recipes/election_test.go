@@ -255,6 +255,37 @@ func TestElection_Attempts(t *testing.T) {
 	})
 }
 
+// A standby sends two or three commands a second to its server, whatever the TTL.
+func TestElection_StandbyCommands(t *testing.T) {
+	const seconds = 100
+	ttls := map[string]time.Duration{"default": 0, "long": time.Hour}
+	simulateEach(t, ttls, func(t *testing.T, n *network, ttl time.Duration) {
+		n.nodes = n.nodes[:1]
+		measure := func() float64 {
+			campaign(t, recipes.NewElection(n.start(redlock.Config{TTL: ttl}).m, "leader"), work(time.Hour))
+			before := len(n.nodes[0].Commands())
+			faketime.Sleep(seconds * time.Second)
+			return float64(len(n.nodes[0].Commands())-before) / seconds
+		}
+		leader := measure()
+		both := measure()
+		require.Between(t, "commands a second", both-leader, 1, 3)
+	})
+}
+
+// The context of a term is canceled as soon as the function returns, so that workers do not outlast it.
+func TestElection_EarlyReturn(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		lasted := make(chan time.Duration, 10)
+		campaign(t, recipes.NewElection(n.manager(), "leader"), func(ctx context.Context, _ *redlock.Lock) error {
+			start := time.Now()
+			context.AfterFunc(ctx, func() { lasted <- time.Since(start) })
+			return nil
+		})
+		require.Equal(t, "time until the cancellation", require.Receive(t, "the cancellation", lasted), 0)
+	})
+}
+
 // Invalid arguments end Run.
 func TestElection_Invalid(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {

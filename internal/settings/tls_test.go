@@ -35,6 +35,8 @@ func TestTLS_Handshake(t *testing.T) {
 		"ssl_cert_reqs=CERT_REQUIRED&ssl_certfile=FILE":        "failed to verify",
 		"ssl_certfile=FILE":                                    "failed to verify",
 		"ssl_ca_certs=FILE":                                    "remote error",
+
+		"ssl_cert_reqs=required&skip_verify=true&ssl_certfile=FILE": "",
 	} {
 		n, err := ParseNode("rediss://h?"+strings.ReplaceAll(query, "FILE", url.QueryEscape(file)), "node")
 		require.NoError(t, err)
