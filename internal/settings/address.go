@@ -23,6 +23,9 @@ var (
 	// isURITail matches what remains if a list is split inside a password, such as /secret@host:6379/0. Without a
 	// port, the @ must be in the first element, because /run/redis@main is an ordinary path.
 	isURITail = regexp.MustCompile(`(@[^/]*:\d+|^/[^/]*@[^/]+)(/\d+)?$`).MatchString
+
+	hasSocketSuffix    = regexp.MustCompile(`\.sock(et)?$`).MatchString
+	startsWithUserinfo = regexp.MustCompile(`^/[^/]*:[^/]*@/`).MatchString
 )
 
 func joinHostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
@@ -91,7 +94,9 @@ func checkSocketPath(socket string) error {
 		return errors.New("contains a comma; a node has only one socket")
 	case strings.Contains(strings.ToLower(socket), "password="):
 		return errors.New("contains a password parameter; start the parameters with a question mark")
-	case isURITail(socket) && !strings.HasSuffix(socket, ".sock"):
+	case startsWithUserinfo(socket):
+		return errors.New("starts with a password; use unix://:password@/path")
+	case isURITail(socket) && !hasSocketSuffix(socket):
 		return errors.New("looks like the end of a URI; percent-encode the password (/ as %2F, a space as %20)")
 	case strings.ContainsFunc(socket, unicode.IsControl), strings.ContainsRune(socket, utf8.RuneError):
 		return errors.New("contains a control character or invalid UTF-8")

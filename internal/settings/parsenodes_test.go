@@ -106,6 +106,7 @@ func TestParseNodes_PasswordInSocket(t *testing.T) {
 		"unix:///r.sock&password=s3cret":           "password parameter",
 		"unix:///r.sock&db=1&Password=s3cret":      "password parameter",
 		`{"socket": "/r.sock;password=s3cret"}`:    "password parameter",
+		"unix:/:s3cret@/run/r.sock":                "starts with a password",
 		"redis://default:5,/s3cret@h:6379":         "percent-encode",
 		"redis://default:5,/x/s3cret@[::1]:6379/2": "percent-encode",
 		"redis://default:5,/s3cret@h.example.net":  "percent-encode",
@@ -113,8 +114,13 @@ func TestParseNodes_PasswordInSocket(t *testing.T) {
 	} {
 		requireCause(t, input, cause)
 	}
+	// One slash too many becomes a part of the user name, which the server rejects.
+	if nodes, err := ParseNodes("unix:///u:s3cret@/r.sock"); err != nil || names(nodes) != "unix:/r.sock" {
+		t.Errorf("ParseNodes = %s, %v; want a name without the password", names(nodes), err)
+	}
 	for _, path := range []string{
-		"/run/redis@2.sock", "/redis@2.sock", "/run/redis@main", "/run/redis@h:6379.sock", "/home/a@example.net/R&D/socket",
+		"/run/redis@2.sock", "/redis@2.sock", "/redis@2.socket", "/run/redis@main", "/run/redis@h:6379.sock",
+		"/home/a@example.net/R&D/socket",
 	} {
 		for _, input := range []string{"redis://a," + path, "redis://a,unix://" + path} {
 			if nodes, err := ParseNodes(input); err != nil || names(nodes) != "a:6379 unix:"+path {
