@@ -76,7 +76,7 @@ func TestTLS_Alerts(t *testing.T) {
 	})
 }
 
-// However a Sentinel refuses plain text, the hint names sentinel_tls, whether or not the master uses TLS.
+// Each hint for a Sentinel that refuses plain text names sentinel_tls, whether or not the master uses TLS.
 func TestTLS_SentinelHint(t *testing.T) {
 	t.Parallel()
 	always := func(action fakeredis.Action) func(*fakeredis.Node) {
@@ -92,6 +92,7 @@ func TestTLS_SentinelHint(t *testing.T) {
 		refuse(sentinel.Node)
 		for _, masterTLS := range []bool{false, true} {
 			node := redlock.Node{Sentinels: []string{sentinel.Address()}, Master: fakeredis.MasterName, TLS: masterTLS}
+			// Silence gets a hint only if the call times out before the lookup of the master does.
 			err := r.newManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: time.Second}).Ping(t.Context())
 			require.ErrorContains(t, err, "sentinel_tls=true")
 			if strings.Contains(err.Error(), "rediss://") {
