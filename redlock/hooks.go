@@ -28,8 +28,13 @@ type Hooks struct {
 
 	Renewed  func(LockEvent) // an automatic renewal finished; if Err is set, it is retried
 	Lost     func(LockEvent) // the lock ended with Err, which matches ErrExpired or ErrLost
-	NodeUp   func(NodeEvent) // a node can vote
+	NodeUp   func(NodeEvent) // a node is connected and may vote
 	NodeDown func(NodeEvent) // a node is unreachable or must not vote, because of Err
+
+	// NodeRejected reports that a node is up, but has lost a vote because of Err. For example, its server is out
+	// of memory, cannot save, or denies a command, or its replicas do not acknowledge a write. The first
+	// rejection is reported at once, and then at most one a minute for each node. Contention is no rejection.
+	NodeRejected func(NodeEvent)
 }
 
 // A LockEvent describes an operation on a lock.
@@ -43,11 +48,11 @@ type LockEvent struct {
 	Err      error           // nil on success
 }
 
-// A NodeEvent describes a change in a node's health.
+// A NodeEvent describes a change in a node's health, or a command that the node has rejected.
 type NodeEvent struct {
 	Node     string        // the node's name, as in errors and logs
-	Duration time.Duration // how long the previous state lasted; 0 for the first event
-	Err      error         // why the node is down; nil for NodeUp
+	Duration time.Duration // how long the previous state lasted; 0 for the first state and for NodeRejected
+	Err      error         // why the node is down or has rejected the command; nil for NodeUp
 }
 
 func newLockEvent(ctx context.Context, l *Lock, took time.Duration, err error) LockEvent {

@@ -47,7 +47,7 @@ func (o *hookRecorder) hooks() redlock.Hooks {
 	return redlock.Hooks{
 		Acquired: lock("acquired"), Refused: lock("refused"), Waited: lock("waited"), Extended: lock("extended"),
 		Released: lock("released"), Renewed: lock("renewed"), Lost: lock("lost"),
-		NodeUp: node("up"), NodeDown: node("down"),
+		NodeUp: node("up"), NodeDown: node("down"), NodeRejected: node("rejected"),
 	}
 }
 

@@ -117,11 +117,17 @@ func testLostRedirect(t *testing.T, c *servers.Cluster) {
 // fencing tokens keep increasing.
 func testReshardingUnderLoad(t *testing.T, c *servers.Cluster) {
 	tag := "{" + t.Name() + "}"
-	managers := []*redlock.Manager{
-		open(t, parse(t, c.URI())),
-		open(t, parse(t, c.Masters[0].URI())),
-		open(t, borrow(t, clusterClient(c))),
-		open(t, borrow(t, interfaceClient{clusterClient(c)})),
+	noRejections := redlock.WithHooks(redlock.Hooks{
+		NodeRejected: func(e redlock.NodeEvent) { t.Errorf("%s is reported for a rejection: %v", e.Node, e.Err) },
+	})
+	var managers []*redlock.Manager
+	for _, node := range []redlock.Node{
+		parse(t, c.URI()),
+		parse(t, c.Masters[0].URI()),
+		borrow(t, clusterClient(c)),
+		borrow(t, interfaceClient{clusterClient(c)}),
+	} {
+		managers = append(managers, openConfig(t, patient(redlock.Config{Nodes: []redlock.Node{node}}), noRejections))
 	}
 	held := acquire(t, managers[0], tag+"held", redlock.WithAutoRenew())
 	var plain, fenced criticalSection

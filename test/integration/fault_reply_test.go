@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -114,6 +118,44 @@ func TestFault_ErrorReplies(t *testing.T) {
 			q.wantVotes(t, m, 0, 1)
 			q.wantFree(t, resource)
 		})
+	}
+}
+
+// A server that rejects writes is reported, although the other two hide it from the callers.
+func TestFault_RejectionReported(t *testing.T) {
+	t.Parallel()
+	for fault, cause := range map[string]string{
+		"OOM": "OOM", "MISCONF": "MISCONF", "NOREPLICAS": "NOREPLICAS", "NOPERM for a command": "ACL permission",
+	} {
+		for _, access := range []string{"URI", "client"} {
+			t.Run(fault+" by "+access, func(t *testing.T) {
+				t.Parallel()
+				q := own(t, 3, servers.Options{
+					Users: []string{"voter on >secret ~* &* +@all"}, Config: []string{"save 3600 1000000"},
+				})
+				for i, s := range q.servers {
+					q.nodes[i] = parse(t, "redis://voter:secret@"+s.Addr)
+					if access == "client" {
+						q.nodes[i] = borrow(t, redis.NewClient(&redis.Options{Addr: s.Addr, Username: "voter", Password: "secret"}))
+					}
+				}
+				var log syncLog
+				rejections := make(chan redlock.NodeEvent, 100)
+				m := q.open(t, redlock.Config{}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))),
+					redlock.WithHooks(redlock.Hooks{NodeRejected: func(e redlock.NodeEvent) { rejections <- e }}))
+				require.NoError(t, m.Ping(t.Context()))
+				t.Cleanup(replyFaults[fault].begin(t, q.servers[1]))
+
+				require.NoError(t, cycle(t.Context(), m, newResource(t)))
+				e := require.Receive(t, "the rejection", rejections)
+				require.Equal(t, "Node", e.Node, q.servers[1].Addr)
+				require.ErrorContains(t, e.Err, cause)
+				warning := `msg="redlock: node rejects commands" node=` + e.Node + " error=" + strconv.Quote(e.Err.Error())
+				if !strings.Contains(log.String(), warning) {
+					t.Errorf("log = %q, want %q", log.String(), warning)
+				}
+			})
+		}
 	}
 }
 

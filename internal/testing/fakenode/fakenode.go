@@ -44,6 +44,7 @@ func (s *Servers) Connect(t *testing.T) (voters []*node.Node) {
 			Registry:     registry,
 			Log:          func(slog.Level, string, ...any) {},
 			OnHealth:     func(error, time.Duration) {},
+			OnRejection:  func(error) {},
 			OnReturn:     func() {},
 		})
 		t.Cleanup(n.Close)

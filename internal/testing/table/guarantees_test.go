@@ -16,6 +16,7 @@ var guarantees = []rule{
 	{"a semaphore has no more than its permits", checkPermits},
 	{survival, checkSurvival},
 	{"errors are of an expected kind", checkErrorKinds},
+	{"a routine event is not reported as a rejection", checkRejections},
 	{"a call ends with its context", checkDeadlines},
 	{"Close takes two seconds at most", checkClose},
 	{noLeaks, checkLeaks},
@@ -151,6 +152,14 @@ func checkErrorKinds(r *run) (found []violation) {
 		if !errors.Is(c.err, redlock.ErrNotHeld) && !errors.Is(c.err, redlock.ErrTaken) && !isUnanswered(c.err) {
 			found = append(found, c.violated("has an unexpected error"))
 		}
+	}
+	return found
+}
+
+// checkRejections requires that the operator gets no false alarm.
+func checkRejections(r *run) (found []violation) {
+	for _, rejection := range r.rejections {
+		found = append(found, violated(nil, "%s", rejection))
 	}
 	return found
 }

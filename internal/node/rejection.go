@@ -1,0 +1,31 @@
+package node
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/link"
+)
+
+// A server can stay connected and reject every write, for example when its disk is full. The other nodes
+// then hide that from the callers, so the operator is told.
+
+// rejectionInterval is the shortest time between two reports of a node's rejections.
+const rejectionInterval = time.Minute
+
+// isRejection reports whether a server that is up has cost its node a vote with a plausible reply. NOSCRIPT
+// remains only if the command is too old to be sent again, and is no fault of the server.
+func (c *command) isRejection(result *Result) bool {
+	return result.Vote == Failed && !result.Unreachable && !c.kind.advisory() && !link.HasCode(result.Err, "NOSCRIPT")
+}
+
+// reportRejectionLocked reports a rejection, unless it has recently reported another.
+func (n *Node) reportRejectionLocked(cause error) {
+	if time.Since(n.rejectionReportedAt) < rejectionInterval {
+		return
+	}
+	n.rejectionReportedAt = time.Now()
+	cause = n.Explain(cause)
+	n.cfg.Log(slog.LevelWarn, "redlock: node rejects commands", "error", cause)
+	n.cfg.OnRejection(cause)
+}
