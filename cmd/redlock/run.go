@@ -66,7 +66,16 @@ func (r *runner) run(ctx context.Context) error {
 		})
 		defer r.waitNotice.Stop()
 		return r.conclude(ctx, r.lockAndExecute(ctx, m))
-	}, redlock.WithHooks(redlock.Hooks{Refused: r.reportHolder(), NodeDown: r.warnOfNodes()}))
+	}, redlock.WithHooks(r.hooks()))
+}
+
+// hooks returns the hooks that report what the errors of the calls do not.
+func (r *runner) hooks() redlock.Hooks {
+	hooks := redlock.Hooks{Refused: r.reportHolder(), NodeDown: r.warnOfNodes()}
+	if r.flags.flock.verbose {
+		hooks.NodeRejected = hooks.NodeDown
+	}
+	return hooks
 }
 
 // execute runs the command under lock, and records the outcome.
@@ -159,8 +168,8 @@ func (r *runner) warnOfMissingName() {
 	}
 }
 
-// warnOfNodes returns a hook that reports each node once: one that is misconfigured always, and one that is down
-// under --verbose. A quorum hides both until the next node fails.
+// warnOfNodes returns a hook that reports each node once: one that is misconfigured always, and any other
+// under --verbose. A quorum hides them until the next node fails.
 func (r *runner) warnOfNodes() func(redlock.NodeEvent) {
 	var reported sync.Map
 	return func(e redlock.NodeEvent) {

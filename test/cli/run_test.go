@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/loopback"
@@ -239,4 +240,35 @@ func TestRun_NodeWarning(t *testing.T) {
 	p.expect("warning: node " + third.Addr)
 	p.send("\n")
 	p.wait(0)
+}
+
+// A node that rejects writes is reported like one that is down: once, and only under --verbose.
+func TestRun_NodeRejects(t *testing.T) {
+	b := newBed(t, 2)
+	healthy := b.nodes
+	for code, fault := range map[string][]any{
+		"OOM":    {"CONFIG", "SET", "maxmemory", 1},
+		"NOPERM": {"ACL", "SETUSER", "default", "-set"},
+	} {
+		third := b.add(servers.Options{})
+		require.NoError(t, third.Client.Do(t.Context(), fault...).Err())
+		b.nodes = healthy + " " + third.URI()
+		b.writeRenewing(time.Hour) // the renewals try to repair the node
+		const run = " --config config.json job -- sh -c 'read line'"
+
+		silent := b.start("redlock run" + run)
+		require.Eventually(t, func() error {
+			if stats := third.Client.Info(t.Context(), "errorstats").Val(); !strings.Contains(stats, "errorstat_"+code) {
+				return fmt.Errorf("the server has not replied with %s", code)
+			}
+			return nil
+		})
+		silent.send("\n")
+		require.Equal(t, "output", silent.wait(0), "")
+
+		verbose := b.start("redlock run --verbose" + run)
+		verbose.expect("warning: node " + third.Addr + " does not vote")
+		verbose.send("\n")
+		require.Equal(t, "warnings", strings.Count(verbose.wait(0), "warning"), 1)
+	}
 }
