@@ -5,7 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -293,4 +296,65 @@ func TestEnd_DeadlineWhileStopping(t *testing.T) {
 		require.ErrorIs(t, err, redlock.ErrExpired, redlock.ErrReleaseFailed, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, context.Canceled)
 	})
+}
+
+// The error of an expired lock names its failed renewal once, however the lock is held, and does not match it.
+func TestEnd_CauseOfExpiry(t *testing.T) {
+	for name, result := range map[string]job{
+		"nil":    func(context.Context, *redlock.Lock) error { return nil },
+		"other":  fail,
+		"Err":    func(ctx context.Context, _ *redlock.Lock) error { return ctx.Err() },
+		"Cause":  func(ctx context.Context, _ *redlock.Lock) error { return context.Cause(ctx) },
+		"Extend": func(ctx context.Context, lock *redlock.Lock) error { return lock.Extend(ctx, 0) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			calls := maps.Clone(holdings)
+			delete(calls, "Lock") // it is not renewed
+			simulateEach(t, calls, func(t *testing.T, n *network, h holding) {
+				wantCause(t, h.run(timeout(t, time.Hour), n.manager(), func(ctx context.Context, lock *redlock.Lock) error {
+					n.rejectRenewals()
+					faketime.Sleep(time.Minute)
+					return result(ctx, lock)
+				}))
+			})
+		})
+	}
+}
+
+// A group names the failed renewal in Unlock, and if a lock expires while LockAll waits for another.
+func TestEnd_CauseInGroup(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		g, err := recipes.LockAll(t.Context(), n.manager(), []string{"x", "y", "z"})
+		require.NoError(t, err)
+		n.hold("b")
+		m := n.manager()
+		waiting := background(func() error {
+			return errOf(recipes.LockAll(t.Context(), m, abc, redlock.WithWait(time.Hour)))
+		})
+		faketime.Sleep(time.Second)
+		n.rejectRenewals()
+		wantCause(t, require.Receive(t, "LockAll", waiting))
+		faketime.Sleep(time.Minute)
+		wantCause(t, g.Unlock(t.Context()))
+	})
+}
+
+// rejectRenewals makes the nodes fail every script, each with another error.
+func (n *network) rejectRenewals() {
+	for i, node := range n.nodes {
+		node.FailWith("evalsha", fmt.Sprint("MISCONF ", i))
+		node.FailWith("eval", fmt.Sprint("MISCONF ", i))
+	}
+}
+
+// wantCause requires that err reports an expiry after rejectRenewals.
+func wantCause(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, redlock.ErrExpired)
+	require.NotErrorIs(t, err, redlock.ErrNoQuorum, context.Canceled)
+	require.ErrorContains(t, err, "MISCONF")
+	for i := range 3 { // a round ends without the last vote
+		cause := fmt.Sprint("MISCONF ", i)
+		require.Between(t, fmt.Sprintf("occurrences of %q in %q", cause, err), strings.Count(err.Error(), cause), 0, 1)
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/redlock-go/redlock/internal/cancellation"
+	"github.com/redlock-go/redlock/internal/expiry"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -31,7 +32,7 @@ func (g *Group) members() []*redlock.Lock {
 //
 // While it waits for a resource, LockAll holds only those that sort before it, so calls with
 // overlapping sets cannot deadlock. The options apply to each lock, including [redlock.WithWait];
-// use ctx to limit the whole call. If a lock ends during the wait, LockAll returns its Err.
+// use ctx to limit the whole call. If a lock ends during the wait, the error matches its Err.
 //
 // With a wait of 0, LockAll acquires the first 16 resources one at a time, so that one of several simultaneous
 // calls gets a free set. That takes a round trip for each, and about 30 in all for 1,000 resources. Calls with
@@ -58,10 +59,11 @@ func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts .
 // giveUp releases a group of which a lock has ended before its use. It returns the cause of that end, which
 // also matches [redlock.ErrClosed] if the manager is closed.
 func (g *Group) giveUp(ctx context.Context, cause error) error {
-	if err := g.Unlock(ctx); errors.Is(err, redlock.ErrClosed) {
+	err, renewalErr := expiry.CutCause(g.Unlock(ctx))
+	if errors.Is(err, redlock.ErrClosed) {
 		return fmt.Errorf("%w: %w", cause, redlock.ErrClosed)
 	}
-	return cause
+	return expiry.WithCause(cause, renewalErr)
 }
 
 // unbatchedWithoutWait is how many resources a call that cannot wait acquires one at a time. Simultaneous batches

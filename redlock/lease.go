@@ -1,6 +1,7 @@
 package redlock
 
 import (
+	"errors"
 	"math"
 	"sync"
 	"time"
@@ -32,16 +33,19 @@ type lease struct {
 	cause            error         // why the lock has ended, or nil
 	renewal          *vote.Round   // the renewal in flight, or nil
 	activityEnded    chan struct{} // created for the first waiter
-	listeners        *listeners    // created on demand
+	extras           *extras       // created on demand
 }
 
-// The listeners of a lease are notified of its end under its mutex, so nobody can learn of it before them.
-type listeners struct {
-	done     chan struct{}
-	contexts map[*lockContext]struct{}
+// The extras are the part of a lease that many locks never need, and that would make each of them larger.
+type extras struct {
+	done       chan struct{}
+	contexts   map[*lockContext]struct{}
+	renewalErr error // why the last renewal has failed; nil once the lease has been extended
 }
 
-func (to *listeners) notify(cause error) {
+// notify announces the end of the lease. That happens under its mutex, so that nobody can learn of the end before
+// the contexts and the channel.
+func (to *extras) notify(cause error) {
 	for c := range to.contexts {
 		c.cancel(cause)
 	}
@@ -76,6 +80,28 @@ func (ls *lease) extend(until time.Time) {
 	if valid && outlasts(now, until, ls.until) {
 		ls.until = until
 	}
+	if valid && ls.extras != nil {
+		ls.extras.renewalErr = nil
+	}
+}
+
+// noteRenewalErr records why a renewal has failed, unless the lease has ended.
+func (ls *lease) noteRenewalErr(err error) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.cause == nil {
+		ls.extrasLocked().renewalErr = err
+	}
+}
+
+// expiryCause returns the error of the last renewal if the lease has expired after it, and otherwise nil.
+func (ls *lease) expiryCause() error {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.extras == nil || !errors.Is(ls.cause, ErrExpired) {
+		return nil
+	}
+	return ls.extras.renewalErr
 }
 
 // nextRound returns the number for a new round of confirmation.
@@ -107,29 +133,29 @@ func (ls *lease) end(cause error) (canceled map[*lockContext]struct{}, ended boo
 		return nil, false
 	}
 	ls.cause = cause
-	if ls.listeners != nil {
-		ls.listeners.notify(cause)
-		canceled = ls.listeners.contexts
-		ls.listeners.contexts = nil
+	if ls.extras != nil {
+		ls.extras.notify(cause)
+		canceled = ls.extras.contexts
+		ls.extras.contexts = nil
 	}
 	return canceled, true
 }
 
-func (ls *lease) listenersLocked() *listeners {
-	if ls.listeners == nil {
-		ls.listeners = &listeners{done: make(chan struct{}), contexts: make(map[*lockContext]struct{})}
+func (ls *lease) extrasLocked() *extras {
+	if ls.extras == nil {
+		ls.extras = &extras{done: make(chan struct{}), contexts: make(map[*lockContext]struct{})}
 		if ls.cause != nil {
-			ls.listeners.notify(ls.cause)
+			ls.extras.notify(ls.cause)
 		}
 	}
-	return ls.listeners
+	return ls.extras
 }
 
 // done returns a channel that is closed when the lease ends.
 func (ls *lease) done() <-chan struct{} {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return ls.listenersLocked().done
+	return ls.extrasLocked().done
 }
 
 // addContext cancels c when the lease ends. It reports false if the lease has ended already.
@@ -139,14 +165,14 @@ func (ls *lease) addContext(c *lockContext) bool {
 	if ls.cause != nil {
 		return false
 	}
-	ls.listenersLocked().contexts[c] = struct{}{}
+	ls.extrasLocked().contexts[c] = struct{}{}
 	return true
 }
 
 func (ls *lease) removeContext(c *lockContext) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	delete(ls.listenersLocked().contexts, c)
+	delete(ls.extrasLocked().contexts, c)
 }
 
 // An activity is work of which a lease allows one instance at a time.

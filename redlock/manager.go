@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/redlock-go/redlock/internal/expiry"
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/permits"
 	"github.com/redlock-go/redlock/internal/queue"
@@ -232,7 +233,15 @@ func (m *Manager) wrapError(ctx context.Context, op, resource string, err error)
 
 // wrapError is like [Manager.wrapError] for a call on l.
 func (l *Lock) wrapError(ctx context.Context, op string, err error) error {
-	return l.m.wrapError(l.errorContext(ctx, err), op, l.Resource(), err)
+	return l.explainExpiry(l.m.wrapError(l.errorContext(ctx, err), op, l.Resource(), err))
+}
+
+// explainExpiry adds the last renewal's error to the text of err, if err reports that l has expired after it.
+func (l *Lock) explainExpiry(err error) error {
+	if !errors.Is(err, ErrExpired) {
+		return err
+	}
+	return expiry.WithCause(err, l.lease.expiryCause())
 }
 
 // isArgumentError reports whether err is itself a *ConfigError. A wrapped one belongs to a node.

@@ -137,6 +137,9 @@ func (m *Manager) finishRenewal(c confirmation, r *vote.Round) {
 		m.retryRenewal(l)
 	}
 	err := m.conclude(context.Background(), c, r)
+	if err != nil {
+		l.lease.noteRenewalErr(err)
+	}
 	l.lease.outwaited = err != nil && r.Tally().TimedOut && allowsRepair(l, r.Tally())
 	l.lease.finish(extending)
 	if hook := m.hooks.Renewed; hook != nil && l.Valid() {

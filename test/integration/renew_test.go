@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
+	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // Renewal continues after a failed attempt, and after the cancellation of the context of Do, until the
@@ -118,4 +120,19 @@ func awaitRenewal(t *testing.T, lock *redlock.Lock) {
 		}
 		return nil
 	})
+}
+
+// A lock that expires because its only server cannot save says so.
+func TestRenew_CauseOfExpiry(t *testing.T) {
+	t.Parallel()
+	q := own(t, 1, servers.Options{Config: []string{"save 3600 1000000"}})
+	m := q.manager(t, redlock.Config{TTL: 5 * time.Second, RenewInterval: 100 * time.Millisecond})
+	err := m.Do(t.Context(), newResource(t), func(ctx context.Context, _ *redlock.Lock) error {
+		t.Cleanup(failToSave(t, q.servers[0]))
+		require.Receive(t, "the expiry", ctx.Done())
+		return ctx.Err()
+	})
+	require.ErrorIs(t, err, redlock.ErrExpired)
+	require.NotErrorIs(t, err, redlock.ErrNoQuorum, redlock.ErrReleaseFailed)
+	require.Equal(t, "occurrences of MISCONF in "+err.Error(), strings.Count(err.Error(), "MISCONF"), 1)
 }
