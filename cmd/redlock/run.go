@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlock-go/redlock/cmd/redlock/internal/job"
@@ -31,6 +32,8 @@ type runner struct {
 	waitNotice *time.Timer
 	checkKey   func()     // warns of a collision with the application's data, at most once
 	outcome    *exitError // nil until the command has run
+
+	lastRenewal atomic.Pointer[redlock.LockEvent] // of the lock; nil before the first
 
 	endedInFailover bool // the time of -w has run out on nodes that had worked
 }
@@ -71,11 +74,25 @@ func (r *runner) run(ctx context.Context) error {
 
 // hooks returns the hooks that report what the errors of the calls do not.
 func (r *runner) hooks() redlock.Hooks {
-	hooks := redlock.Hooks{Refused: r.reportHolder(), NodeDown: r.warnOfNodes()}
+	hooks := redlock.Hooks{Refused: r.reportHolder(), Renewed: r.noteRenewal, NodeDown: r.warnOfNodes()}
 	if r.flags.flock.verbose {
 		hooks.NodeRejected = hooks.NodeDown
 	}
 	return hooks
+}
+
+func (r *runner) noteRenewal(e redlock.LockEvent) {
+	if e.Resource == r.name { // a schedule also acquires marks
+		r.lastRenewal.Store(&e)
+	}
+}
+
+// renewalErr returns the error of the lock's last renewal, or nil.
+func (r *runner) renewalErr() error {
+	if e := r.lastRenewal.Load(); e != nil {
+		return e.Err
+	}
+	return nil
 }
 
 // execute runs the command under lock, and records the outcome.
@@ -88,7 +105,7 @@ func (r *runner) execute(ctx context.Context, lock *redlock.Lock) error {
 		reportAcquired(time.Since(r.started), r.argv[0])
 	}
 	status, err := job.Job{
-		Argv: r.argv, Env: environment(lock), Signals: r.signals,
+		Argv: r.argv, Env: environment(lock), Signals: r.signals, RenewalErr: r.renewalErr,
 		Grace: r.flags.grace.value, Detach: r.flags.flock.detach, Logf: logf, Noticef: noticef,
 	}.Run(lock)
 	if err != nil {

@@ -5,6 +5,7 @@ package cli_test
 import (
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -67,4 +68,17 @@ func TestRun_Stopped(t *testing.T) {
 	b.requireKeys(1)
 	run.signal(syscall.SIGCONT)
 	run.wait(75, "could not be renewed")
+}
+
+// The message names the error of the last renewal once, even if renewals succeed again while the command stops.
+func TestRun_RenewalRejected(t *testing.T) {
+	b := newBed(t, 1)
+	server := b.servers[0].Client
+	p := b.start(expiringRun + `sh -c 'trap "echo got TERM; read line; exit" TERM; sleep 60 & echo ready; wait'`)
+	p.expect("ready")
+	require.NoError(t, server.ConfigSet(t.Context(), "min-replicas-to-write", "1").Err())
+	p.expect("got TERM")
+	require.NoError(t, server.ConfigSet(t.Context(), "min-replicas-to-write", "0").Err())
+	out := p.wait(75, "could not be renewed in time", "NOREPLICAS") // after SIGKILL
+	require.Equal(t, "occurrences of the cause in "+out, strings.Count(out, "NOREPLICAS"), 1)
 }
