@@ -69,6 +69,9 @@ func TestTLS_Alerts(t *testing.T) {
 			if bad, ok := errors.AsType[*redlock.ConfigError](err); ok {
 				field = bad.Field
 			}
+			if field == certFile && node.Client != nil {
+				require.ErrorContains(t, err, "in the client's TLSConfig, set Certificates")
+			}
 			if field != want || strings.Contains(err.Error(), "perhaps") {
 				t.Errorf("Lock on %v = %v, want the field %q and no guess", node, err, want)
 			}
@@ -76,18 +79,35 @@ func TestTLS_Alerts(t *testing.T) {
 	})
 }
 
+// plainTextRefusals are the ways in which a server that requires TLS treats other connections.
+var plainTextRefusals = map[string]func(*fakeredis.Node){
+	"disconnect": always(fakeredis.Action{CutReply: true}),
+	"error":      always(fakeredis.Action{Reply: "-ERR unencrypted connection is prohibited\r\n"}),
+	"garbage":    always(fakeredis.Action{Reply: "\x15\x03\x01\r\n"}),
+	"silence":    (*fakeredis.Node).Pause,
+}
+
+func always(action fakeredis.Action) func(*fakeredis.Node) {
+	return func(n *fakeredis.Node) { n.OnCommand(when("", action)) }
+}
+
+// Each hint for a user's client names its TLSConfig, because the client may have no URI, or use TLS already.
+func TestTLS_ClientHint(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
+		refuse(r.nodes[0])
+		err := r.newManager(onClient(r.newClient(redis.Options{}))).Ping(t.Context())
+		require.ErrorContains(t, err, "the client's TLSConfig")
+		if strings.Contains(err.Error(), "rediss://") {
+			t.Errorf("Ping = %v, want no advice to use rediss://", err)
+		}
+	})
+}
+
 // Each hint for a Sentinel that refuses plain text names sentinel_tls, whether or not the master uses TLS.
 func TestTLS_SentinelHint(t *testing.T) {
 	t.Parallel()
-	always := func(action fakeredis.Action) func(*fakeredis.Node) {
-		return func(n *fakeredis.Node) { n.OnCommand(func(fakeredis.Command) fakeredis.Action { return action }) }
-	}
-	forEachCase(t, 1, redlock.Config{}, map[string]func(*fakeredis.Node){
-		"disconnect": always(fakeredis.Action{CutReply: true}),
-		"error":      always(fakeredis.Action{Reply: "-ERR unencrypted connection is prohibited\r\n"}),
-		"garbage":    always(fakeredis.Action{Reply: "\x15\x03\x01\r\n"}),
-		"silence":    (*fakeredis.Node).Pause,
-	}, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
+	forEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
 		sentinel := r.net.StartSentinel(t, "10.0.1.1:26379", nodeAddress(0))
 		refuse(sentinel.Node)
 		for _, masterTLS := range []bool{false, true} {

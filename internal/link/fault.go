@@ -24,10 +24,12 @@ type Fault struct {
 
 func (f *Fault) Error() string { return f.Problem }
 
-// Hints name these ways to enable TLS. The scheme alone does not cover the Sentinels.
+// Hints name these ways to enable TLS. The scheme alone does not cover the Sentinels, and a user's client has
+// none of the node's TLS settings.
 const (
 	EnableTLS         = "rediss://"
 	EnableSentinelTLS = "sentinel_tls=true"
+	ClientTLS         = "the client's TLSConfig"
 )
 
 const requiresTLS = "requires TLS (" + EnableTLS + ")"
@@ -52,12 +54,24 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 // userOnlyHint is for redis://word@host, in which redis-cli takes the word for a password.
 const userOnlyHint = " (there is a user name but no password; if it is the password, write redis://:password@host)"
 
-const skipVerify = "?skip_verify=true, which turns verification off)"
+const turnsVerificationOff = ", which turns verification off)"
 
 // remedies follow the known faults of these settings. Some providers offer only a self-signed certificate.
+// They have no "?", because the URI may have a query already.
 var remedies = map[string]string{
-	"ssl_ca_certs":    " (add ?ssl_ca_certs=FILE with the provider's CA, or if it has none, " + skipVerify,
-	"tls_server_name": " (add ?tls_server_name=NAME, or for a self-signed certificate, " + skipVerify,
+	"ssl_ca_certs": " (add the option ssl_ca_certs=FILE with the provider's CA, or if it has none, skip_verify=true" +
+		turnsVerificationOff,
+	"tls_server_name": " (add the option tls_server_name=NAME, or for a self-signed certificate, skip_verify=true" +
+		turnsVerificationOff,
+}
+
+// clientRemedies replace remedies for a user's client.
+var clientRemedies = map[string]string{
+	"ssl_ca_certs": " (in " + ClientTLS + ", set RootCAs to the provider's CA, or if it has none, InsecureSkipVerify" +
+		turnsVerificationOff,
+	"tls_server_name": " (in " + ClientTLS + ", set ServerName, or for a self-signed certificate, InsecureSkipVerify" +
+		turnsVerificationOff,
+	"ssl_certfile": " (in " + ClientTLS + ", set Certificates)",
 }
 
 // ErrNoConnection is the cause of a timeout that ended before the server had replied to a handshake.
@@ -108,7 +122,12 @@ func (cfg *Config) Explain(err error) error {
 			if known.setting == "password" && cfg.UserOnly {
 				detail += userOnlyHint
 			}
-			return &Fault{known.setting, known.problem + ": " + detail + remedies[known.setting]}
+			problem, remedy := known.problem, remedies[known.setting]
+			if cfg.Client != nil {
+				problem = strings.Replace(problem, EnableTLS, ClientTLS, 1)
+				remedy = clientRemedies[known.setting]
+			}
+			return &Fault{known.setting, problem + ": " + detail + remedy}
 		}
 	}
 	return fmt.Errorf("connect: %w%s", Sanitize(err), cfg.hint(err))
@@ -121,6 +140,8 @@ func (cfg *Config) hint(err error) string {
 		return ""
 	case errors.Is(err, errTLSHandshake):
 		return " (perhaps it does not use TLS)"
+	case IsDisconnect(err) && cfg.Client != nil:
+		return " (perhaps " + ClientTLS + " is missing or wrong, or the server has just stopped)"
 	case IsDisconnect(err) && cfg.TLS("") == nil:
 		return " (perhaps it requires TLS, with " + EnableTLS + ", or has just stopped)"
 	case IsDisconnect(err):

@@ -2,11 +2,13 @@ package integration
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -166,6 +168,45 @@ func TestTLS_BadCertificate(t *testing.T) {
 	}
 	q := shared(t, 3)
 	q.wantHint(t, q.uris("rediss", "timeout=0.5"), "not use TLS")
+}
+
+// The hints for a private CA and for a certificate with another name can be followed one after the other.
+func TestTLS_TwoHints(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.WrongName(t)}})
+	values := strings.NewReplacer("NAME", "192.0.2.1", "FILE", url.QueryEscape(ca.File(t)))
+	var options []string
+	ping := func() error { return open(t, parse(t, s.URI()+"?"+strings.Join(options, "&"))).Ping(t.Context()) }
+	for range 2 {
+		hint := require.ErrorAs[*redlock.ConfigError](t, ping()).Msg
+		if strings.Contains(hint, "?") {
+			t.Errorf("hint = %q, want no question mark", hint)
+		}
+		options = append(options, values.Replace(regexp.MustCompile(`\w+=(NAME|FILE)`).FindString(hint)))
+	}
+	require.NoError(t, ping())
+}
+
+// The hints for a user's client name the field of its TLSConfig that makes it work, and no option of a URI.
+func TestTLS_ClientHints(t *testing.T) {
+	t.Parallel()
+	ca := servers.NewCA(t)
+	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Server(t)}})
+	ping := func(config *tls.Config) error {
+		client := redis.NewClient(&redis.Options{Addr: s.Addr, TLSConfig: config, MaxRetries: -1, DialerRetries: 1})
+		return open(t, borrow(t, client)).Ping(t.Context())
+	}
+	wrongName := ca.Config(t)
+	wrongName.ServerName = "other.test"
+	for field, config := range map[string]*tls.Config{"is missing": nil, "RootCAs": {}, "ServerName": wrongName} {
+		err := ping(config)
+		require.ErrorContains(t, err, "the client's TLSConfig", field)
+		if regexp.MustCompile(`rediss://|=`).MatchString(err.Error()) {
+			t.Errorf("Ping = %v, want no advice for a URI", err)
+		}
+	}
+	require.NoError(t, ping(ca.Config(t)))
 }
 
 // A server's expired certificate is an outage on every kind of node, so an election resumes once the server has
