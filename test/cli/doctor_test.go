@@ -126,6 +126,27 @@ func TestDoctor_Permissions(t *testing.T) {
 	}
 }
 
+// A command that rename-command has disabled is named as such. If locks need it, doctor always fails.
+func TestDoctor_RenamedCommand(t *testing.T) {
+	b := newBed(t, 0)
+	for _, c := range []struct {
+		command, verdict string
+		status, runs     int
+	}{
+		{"PEXPIRE", "failed", 1, 20}, // an extension needs it only if time has passed
+		{"DEL", "failed", 1, 1},
+		{"SET", "failed", 1, 1},
+		{"HSET", "warning", 0, 1},
+		{"SUBSCRIBE", "warning", 0, 1},
+		{"EVAL", "warning", 0, 1},
+	} {
+		b.nodes = b.add(servers.Options{Config: []string{"rename-command " + c.command + ` ""`}}).URI()
+		for range c.runs {
+			b.run("redlock doctor", c.status, fmt.Sprintf("%-7s  permissions", c.verdict), "fix: remove any rename-command")
+		}
+	}
+}
+
 // With the ACL of earlier versions, doctor names a grant that is sufficient for the queue and for readers.
 func TestDoctor_QueueGrant(t *testing.T) {
 	b := newBed(t, 0)

@@ -38,6 +38,9 @@ func failure(err error, otherwise string) verdict {
 	if strings.Contains(detail, "the server's certificate has expired") {
 		return verdict{Failed, detail, "renew the server's certificate and make it load that, or correct this host's clock"}
 	}
+	if isUnknownCommand(err) {
+		return verdict{Failed, detail, restoreCommands}
+	}
 	for word := range strings.FieldsFuncSeq(detail, func(r rune) bool { return !unicode.IsLetter(r) }) {
 		if fix, known := remedies[word]; known {
 			return verdict{Failed, detail, fix}
@@ -119,7 +122,7 @@ func (n *node) replicas() verdict {
 func (s server) role(n redlock.Node) verdict {
 	switch {
 	case s.info["sentinel_masters"] != "":
-		return verdict{Failed, "the server is a Sentinel", "add ?master=NAME to the URI"}
+		return verdict{Failed, "the server is a Sentinel", "add ?master=NAME to the URI, or &master=NAME if it has a query"}
 	case s.info["role"] == "":
 		return notReported("role")
 	case s.info["role"] != "master":

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +17,13 @@ import (
 )
 
 const grantACL = `grant the "ACL permissions" of docs/deployment.md, with a key pattern that matches key_prefix`
+
+const restoreCommands = `remove any rename-command for the commands in "ACL permissions" of docs/deployment.md`
+
+// unknownCommand matches the errors of Redis and Valkey for a command that they lack, also inside a script.
+var unknownCommand = regexp.MustCompile(`(?i)unknown (redis )?command`)
+
+func isUnknownCommand(err error) bool { return err != nil && unknownCommand.MatchString(err.Error()) }
 
 // checkPermissions performs the library's operations through m, which has only the node n and no restart guard.
 // On a cluster, the result is a sample, because each lock reaches only the master of its slot.
@@ -48,7 +56,11 @@ func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Confi
 	}
 	note(exercise(ctx, m, redlock.WithShared()), "shared locks fail", grantReaders(cfg.KeyPrefix))
 	if len(problems) > 0 {
-		return verdict{status, strings.Join(problems, "; "), "grant " + strings.Join(grants, " ")}
+		detail, fix := strings.Join(problems, "; "), "grant "+strings.Join(grants, " ")
+		if unknownCommand.MatchString(detail) {
+			fix = restoreCommands + "; if that is not enough, " + fix
+		}
+		return verdict{status, detail, fix}
 	}
 	return ok("locking, fencing, shared locks, notifications and the queue of waiters work")
 }
@@ -89,10 +101,10 @@ func grantQueue(keyPrefix string) string {
 
 func grantReaders(keyPrefix string) string { return "~redlock:{*}:readers:" + keyPrefix + "* +time" }
 
-// tryEval returns an error if the ACL denies EVAL, which cached scripts do not need.
+// tryEval returns an error if the server denies or lacks EVAL, which cached scripts do not need.
 func tryEval(ctx context.Context, m *redlock.Manager) error {
 	return m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
-		if err := client.Eval(ctx, "return 1", nil).Err(); redis.IsPermissionError(err) {
+		if err := client.Eval(ctx, "return 1", nil).Err(); redis.IsPermissionError(err) || isUnknownCommand(err) {
 			return err
 		}
 		return nil
@@ -131,6 +143,7 @@ func exercise(ctx context.Context, m *redlock.Manager, opts ...redlock.LockOptio
 	if err != nil {
 		return err
 	}
+	time.Sleep(2 * time.Millisecond) //nolint:forbidigo // within the same millisecond, Extend would need no PEXPIRE
 	extendErr := lock.Extend(ctx, lock.TTL())
 	_, inspectErr := m.Inspect(ctx, lock.Resource())
 	_, existsErr := m.IsLocked(ctx, lock.Resource())
