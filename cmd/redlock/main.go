@@ -39,8 +39,15 @@ func newRootCommand() *cobra.Command {
 		root.Version = build.Main.Version
 	}
 	source := newConfigSource(root.PersistentFlags())
-	root.AddCommand(newRunCommand(source), newListCommand(source), newInspectCommand(source),
+	run := newRunCommand(source)
+	root.AddCommand(run, newListCommand(source), newInspectCommand(source),
 		newUnlockCommand(source), newDoctorCommand(source), newAdmitCommand(source))
+
+	// Only the command of run and the value of --config can be files.
+	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
+	run.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveDefault)
+	files := cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault)
+	cobra.CheckErr(root.RegisterFlagCompletionFunc("config", files))
 	return root
 }
 

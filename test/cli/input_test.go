@@ -259,3 +259,16 @@ func TestInput_SettingsOnly(t *testing.T) {
 	b.write("config", "nodes: "+b.nodes)
 	b.run("env REDLOCK_NODES=,, redlock run --config config job -- true", 0)
 }
+
+// A shell completes file names only for --config, and for the command of run.
+func TestInput_Completion(t *testing.T) {
+	b := newBed(t, 0)
+	const files, noFiles = ":0\n", ":4\n" // the directives of cobra's completion scripts
+	for _, command := range []string{"list", "inspect", "unlock", "doctor", "admit"} {
+		b.run("redlock __complete "+command+" ''", 0, noFiles)
+		b.run("redlock __complete "+command+" --nodes ''", 0, noFiles)
+		b.run("redlock __complete "+command+" --config ''", 0, files)
+	}
+	b.run("redlock __complete unlock --token ''", 0, noFiles)
+	b.run("redlock __complete run job -- ''", 0, files)
+}
