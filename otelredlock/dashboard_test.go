@@ -2,6 +2,7 @@ package otelredlock_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"os"
 	"regexp"
@@ -48,6 +49,26 @@ func TestDashboard_Metrics(t *testing.T) {
 	slices.Sort(emitted)
 	if named := comment(t, `(?m)^//\t(redlock\.[a-z.]+) `); !slices.Equal(named, emitted) {
 		t.Errorf("the package comment names\n%q, and emitted are\n%q", named, emitted)
+	}
+}
+
+// The tiles use instant queries. A range would keep the last value of processes that have died.
+func TestDashboard_Tiles(t *testing.T) {
+	t.Parallel()
+	file, err := os.ReadFile("dashboard.json")
+	require.NoError(t, err)
+	var dashboard struct {
+		Panels []struct {
+			Type, Title string
+			Targets     []struct{ Instant, Range bool }
+		}
+	}
+	require.NoError(t, json.Unmarshal(file, &dashboard))
+	for _, panel := range dashboard.Panels {
+		for _, target := range panel.Targets {
+			require.Equal(t, "instant in "+panel.Title, target.Instant, panel.Type == "stat")
+			require.Equal(t, "range in "+panel.Title, target.Range, !target.Instant)
+		}
 	}
 }
 

@@ -11,7 +11,8 @@
 //
 // # Metrics
 //
-// Durations are histograms in seconds, with buckets from 0.1 ms to 60 s.
+// Durations are histograms in seconds, with buckets from 0.1 ms to 60 s. Those of
+// holds go on to 4 hours.
 //
 //	redlock.acquire.duration   Lock, TryLock, Do and Resume: time to acquire, including waiting
 //	redlock.wait.duration      acquisitions that had to wait
@@ -21,19 +22,28 @@
 //	redlock.hold.duration      time from acquisition to release, expiry or loss
 //	redlock.lock.held          locks currently held
 //	redlock.lock.losses        locks that expired or were lost before release
+//	redlock.quorum.failures    acquisitions that failed for lack of a quorum
 //	redlock.node.status        1 for a node's current state, 0 for the other
 //	redlock.node.transitions   times a node entered a state, including its first
+//	redlock.node.rejections    reports that a node rejects commands
 //
 // A lock counts as held from its acquisition until it is released, expires or is
 // lost. If Unlock finds that a quorum no longer stores the lock, that also counts
-// as a loss. Both loss series (expired and lost) are initialized to 0 at the first
-// acquisition, so that Prometheus sees the first loss as an increase.
+// as a loss. A call that is canceled before the nodes reply can have the outcome
+// no_quorum, but is no quorum failure.
 //
-// Node metrics have two attributes: redlock.node.name, the name used in errors and
-// logs, and redlock.node.state, which is up or down. A node has no status before
-// its first request and keeps its last status after the Manager is closed.
-// Resource names are never metric attributes, because their cardinality is
-// unbounded.
+// Node metrics have the attribute redlock.node.name, the name used in errors and
+// logs. The status and the transitions also have redlock.node.state, which is up or
+// down. A node is up while it is connected and may vote, even if it rejects every
+// write. A Manager reports rejections at most once a minute for each node. A node
+// has no status before its first request and keeps its last status after the Manager
+// is closed. Resource names are never metric attributes, because their cardinality
+// is unbounded.
+//
+// All counters start at 0, so that Prometheus sees the first incident as an
+// increase: those of a node at its first event, and the others in [Hooks]. Set a
+// global provider before the Manager's first call. A later one misses the first
+// state of each node, whose status can then be -1.
 //
 // # Outcomes
 //
@@ -74,8 +84,8 @@
 // OTLP requires UTF-8. A resource name, node name or error message that is not
 // UTF-8 is recorded as a quoted Go string, such as "order:\xff".
 //
-// # Grafana
+// # Grafana and Prometheus
 //
-// The file dashboard.json in this package's directory is a Grafana dashboard that
-// queries these metrics by their Prometheus names.
+// In this package's directory, dashboard.json is a Grafana dashboard, and alerts.yml
+// has alerting rules for Prometheus. Both use the Prometheus names of these metrics.
 package otelredlock

@@ -1,6 +1,7 @@
 package otelredlock
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -78,6 +79,7 @@ func Hooks(opts ...Option) (redlock.Hooks, error) {
 		instruments: i,
 		tracer:      p.tracers.Tracer(scope, trace.WithSchemaURL(semconv.SchemaURL)),
 	}
+	r.startCounters()
 	n := &nodes{instruments: i, votes: make(map[string]bool)}
 	return redlock.Hooks{
 		Acquired: r.acquired,
@@ -89,6 +91,8 @@ func Hooks(opts ...Option) (redlock.Hooks, error) {
 		Lost:     r.lost,
 		NodeUp:   func(e redlock.NodeEvent) { n.turned(e.Node, true) },
 		NodeDown: func(e redlock.NodeEvent) { n.turned(e.Node, false) },
+
+		NodeRejected: n.rejected,
 	}, nil
 }
 
@@ -99,18 +103,40 @@ type recorder struct {
 	first  sync.Once
 }
 
+// startCounters records a 0 in each counter of locks, because Prometheus sees no
+// increase in one that starts at 1. The first acquisition repeats this, because
+// the global provider may be set after Hooks returns.
+func (r *recorder) startCounters() {
+	ctx := context.Background()
+	r.held.Add(ctx, 0)
+	r.losses.Add(ctx, 0, expired.measured)
+	r.losses.Add(ctx, 0, lost.measured)
+	r.quorumFailures.Add(ctx, 0)
+}
+
 func (r *recorder) acquired(e redlock.LockEvent) {
-	// Prometheus sees no increase in a counter that starts at 1. Initialize the
-	// counters here, because the global provider may be set after Hooks returns.
-	r.first.Do(func() {
-		r.losses.Add(e.Context, 0, expired.measured)
-		r.losses.Add(e.Context, 0, lost.measured)
-	})
+	r.first.Do(r.startCounters)
 	r.held.Add(e.Context, 1)
 	r.called(r.acquire, "redlock acquire", e)
 }
 
-func (r *recorder) refused(e redlock.LockEvent) { r.called(r.acquire, "redlock acquire", e) }
+func (r *recorder) refused(e redlock.LockEvent) {
+	r.first.Do(r.startCounters)
+	if isQuorumFailure(e.Err) {
+		r.quorumFailures.Add(e.Context, 1)
+	}
+	r.called(r.acquire, "redlock acquire", e)
+}
+
+// isQuorumFailure reports whether the nodes are to blame for a missing quorum. A
+// call that is canceled before their replies lacks one too, even if they work.
+func isQuorumFailure(err error) bool {
+	if votes, voted := errors.AsType[*redlock.QuorumError](err); voted && errors.Is(err, context.Canceled) {
+		tolerated := (votes.Total - 1) / 2
+		return errors.Is(err, redlock.ErrNoQuorum) && votes.Failed > tolerated
+	}
+	return errors.Is(err, redlock.ErrNoQuorum)
+}
 
 func (r *recorder) waited(e redlock.LockEvent) {
 	measure(e.Context, r.wait, e.Duration, outcomeOf(e.Err))

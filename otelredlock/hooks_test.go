@@ -85,6 +85,8 @@ func TestHooks_Outcomes(t *testing.T) {
 			"redlock.lock.held":        {"": 0},
 			"redlock.node.status":      {up: 1, down: 0},
 			"redlock.node.transitions": {up: 2, down: 1},
+			"redlock.node.rejections":  {"redlock.node.name=node0.test:6379": 0},
+			"redlock.quorum.failures":  {"": 0},
 		} {
 			if !maps.Equal(got[name], want) {
 				t.Errorf("%s: got %v, want %v", name, got[name], want)
@@ -190,8 +192,9 @@ func TestHooks_GlobalProviders(t *testing.T) {
 	tel := global()
 	tel.t = t
 	spans := len(tel.spans.GetSpans())
-	hooks.Acquired(redlock.LockEvent{Context: t.Context()})
-	require.Equal(t, "has metrics", len(tel.metrics()) > 0, true)
+	hooks.Refused(redlock.LockEvent{Context: t.Context(), Err: redlock.ErrTaken})
+	tel.wantMetric("redlock.lock.losses", counts{failed("expired"): 0, failed("lost"): 0})
+	tel.wantMetric("redlock.quorum.failures", counts{"": 0})
 	require.Equal(t, "spans", len(tel.spans.GetSpans()), spans+1)
 }
 
@@ -254,12 +257,61 @@ func TestHooks_Durations(t *testing.T) {
 	}
 }
 
-// The first acquire initializes the loss counters, so that Prometheus sees the first loss as an increase.
-func TestHooks_ZeroLosses(t *testing.T) {
+// Every counter starts at 0, so that Prometheus sees the first incident as an increase.
+func TestHooks_ZeroCounters(t *testing.T) {
 	t.Parallel()
 	tel := newTelemetry(t)
-	tel.hooks.Acquired(redlock.LockEvent{Context: t.Context()})
+	tel.wantMetric("redlock.lock.held", counts{"": 0})
 	tel.wantMetric("redlock.lock.losses", counts{failed("expired"): 0, failed("lost"): 0})
+	tel.wantMetric("redlock.quorum.failures", counts{"": 0})
+
+	tel.hooks.NodeUp(redlock.NodeEvent{Node: "a"})
+	tel.hooks.NodeDown(redlock.NodeEvent{Node: "b"})
+	tel.wantMetric("redlock.node.rejections", counts{"redlock.node.name=a": 0, "redlock.node.name=b": 0})
+	tel.hooks.NodeRejected(redlock.NodeEvent{Node: "a"})
+	tel.wantMetric("redlock.node.rejections", counts{"redlock.node.name=a": 1, "redlock.node.name=b": 0})
+}
+
+// An acquisition is a quorum failure if the nodes are down or silent, but not if it is contended or canceled.
+func TestHooks_QuorumFailures(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		tel, q := newTelemetry(t), redlocktest.New(t, 3)
+		m, err := redlock.New(redlock.Config{Nodes: q.Nodes()}, redlock.WithHooks(tel.hooks))
+		require.NoError(t, err)
+		defer m.Close(t.Context())
+		wantFailures := func(ctx context.Context, outcome error, failures int64) {
+			t.Helper()
+			_, err := m.TryLock(ctx, "a")
+			require.ErrorIs(t, err, outcome)
+			tel.wantMetric("redlock.quorum.failures", counts{"": failures})
+		}
+		canceledSoon := func() context.Context {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(time.Millisecond, cancel)
+			return ctx
+		}
+		_, err = q.Manager.TryLock(t.Context(), "a", redlock.WithTTL(time.Hour))
+		require.NoError(t, err)
+		wantFailures(t.Context(), redlock.ErrTaken, 0)
+
+		q.PauseNode(0)
+		q.PauseNode(1)
+		wantFailures(canceledSoon(), redlock.ErrNoQuorum, 0)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		wantFailures(ctx, redlock.ErrNoQuorum, 1)
+
+		q.StopNode(0)
+		q.StopNode(1)
+		wantFailures(t.Context(), redlock.ErrNoQuorum, 2)
+		faketime.Advance(time.Minute)
+		ctx, cancel = context.WithCancel(t.Context())
+		time.AfterFunc(time.Minute, cancel)
+		_, err = m.Lock(ctx, "a", redlock.WithWait(time.Hour)) // canceled, but only after the nodes have failed
+		require.ErrorIs(t, err, redlock.ErrNoQuorum, context.Canceled)
+		tel.wantMetric("redlock.quorum.failures", counts{"": 3})
+	})
 }
 
 // Each node has its own status, and a transition counts once even if several managers report it.
@@ -271,7 +323,9 @@ func TestHooks_SharedNodes(t *testing.T) {
 		tel.hooks.NodeDown(redlock.NodeEvent{Node: "b"})
 	}
 	state := func(node, state string) string { return "redlock.node.name=" + node + ",redlock.node.state=" + state }
-	tel.wantMetric("redlock.node.transitions", counts{state("a", "up"): 1, state("b", "down"): 1})
+	tel.wantMetric("redlock.node.transitions", counts{
+		state("a", "up"): 1, state("a", "down"): 0, state("b", "up"): 0, state("b", "down"): 1,
+	})
 	tel.wantMetric("redlock.node.status", counts{
 		state("a", "up"): 1, state("a", "down"): 0, state("b", "up"): 0, state("b", "down"): 1,
 	})

@@ -3,6 +3,7 @@ package otelredlock
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
@@ -15,24 +16,32 @@ var boundaries = []float64{
 	0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60,
 }
 
+// holdBoundaries go on to four hours, because a job can hold its lock for that long.
+var holdBoundaries = slices.Concat(boundaries, []float64{120, 300, 900, 1800, 3600, 7200, 14400})
+
 // instruments holds the metrics. Names follow the OpenTelemetry conventions:
 // https://opentelemetry.io/docs/specs/semconv/general/naming/
 type instruments struct {
 	acquire, wait, extend, renewal, release, hold metric.Float64Histogram
 
-	held        metric.Int64UpDownCounter
-	losses      metric.Int64Counter
-	status      metric.Int64UpDownCounter
-	transitions metric.Int64Counter
+	held           metric.Int64UpDownCounter
+	losses         metric.Int64Counter
+	quorumFailures metric.Int64Counter
+	status         metric.Int64UpDownCounter
+	transitions    metric.Int64Counter
+	rejections     metric.Int64Counter
 }
 
 func newInstruments(meter metric.Meter) (*instruments, error) {
 	var failed error
-	duration := func(name, description string) metric.Float64Histogram {
+	histogram := func(name, description string, buckets []float64) metric.Float64Histogram {
 		h, err := meter.Float64Histogram(name, metric.WithUnit("s"), metric.WithDescription(description),
-			metric.WithExplicitBucketBoundaries(boundaries...))
+			metric.WithExplicitBucketBoundaries(buckets...))
 		failed = errors.Join(failed, err)
 		return h
+	}
+	duration := func(name, description string) metric.Float64Histogram {
+		return histogram(name, description, boundaries)
 	}
 	count := func(name, unit, description string) metric.Int64Counter {
 		c, err := meter.Int64Counter(name, metric.WithUnit(unit), metric.WithDescription(description))
@@ -50,13 +59,17 @@ func newInstruments(meter metric.Meter) (*instruments, error) {
 		extend:  duration("redlock.extend.duration", "Duration of calls that extend a lock."),
 		renewal: duration("redlock.renewal.duration", "Duration of automatic renewals."),
 		release: duration("redlock.release.duration", "Duration of calls that release a lock."),
-		hold:    duration("redlock.hold.duration", "Time from acquisition to release, expiry or loss."),
+		hold:    histogram("redlock.hold.duration", "Time from acquisition to release, expiry or loss.", holdBoundaries),
 
 		held:   current("redlock.lock.held", "{lock}", "Number of locks currently held."),
 		losses: count("redlock.lock.losses", "{loss}", "Number of locks that expired or were lost before release."),
 
+		quorumFailures: count("redlock.quorum.failures", "{failure}", "Number of acquisitions that reached no quorum."),
+
 		status:      current("redlock.node.status", "{node}", "1 for a node's current state, 0 for the other."),
 		transitions: count("redlock.node.transitions", "{transition}", "Number of times a node entered a state."),
+		rejections: count("redlock.node.rejections", "{rejection}",
+			"Number of reports that a node rejects commands, at most one a minute for each manager."),
 	}
 	return i, failed
 }

@@ -6,6 +6,8 @@ import (
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
+
+	"github.com/redlock-go/redlock/redlock"
 )
 
 // The standard attribute server.address does not fit a node's name, which
@@ -15,7 +17,7 @@ const (
 	nodeStateKey = attribute.Key("redlock.node.state")
 )
 
-// nodes converts node state changes to measurements. A node has a series for
+// nodes converts the events of nodes to measurements. A node has a series for
 // each state, 1 or 0:
 // https://opentelemetry.io/docs/specs/semconv/how-to-write-conventions/status-metrics/
 type nodes struct {
@@ -43,6 +45,18 @@ func (n *nodes) turned(name string, votes bool) {
 	n.status.Add(ctx, 1, inState(name, votes))
 	n.status.Add(ctx, left, inState(name, !votes))
 	n.transitions.Add(ctx, 1, inState(name, votes))
+
+	// Prometheus sees no increase in a counter that starts at 1.
+	n.transitions.Add(ctx, 0, inState(name, !votes))
+	n.rejections.Add(ctx, 0, ofNode(name))
+}
+
+func (n *nodes) rejected(e redlock.NodeEvent) {
+	n.rejections.Add(context.Background(), 1, ofNode(e.Node))
+}
+
+func ofNode(name string) metric.MeasurementOption {
+	return metric.WithAttributes(nodeNameKey.String(text(name)))
 }
 
 func inState(name string, votes bool) metric.MeasurementOption {
