@@ -5,14 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"sync/atomic"
 	"time"
 
+	"go.opentelemetry.io/otel/metric"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 
 	"github.com/redlock-go/redlock/otelredlock"
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
@@ -94,4 +97,77 @@ func ExampleHooks_ownHook() {
 		log.Fatal(err)
 	}
 	// Output: acquired report
+}
+
+// The hooks cannot know that an election should have a leader, or that a job is
+// due. These two gauges show both, and docs/guide.md has an alerting rule for each.
+func Example_leaderAndJob() {
+	ctx := context.Background()
+	q, err := redlocktest.Start(3)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer q.Close()
+	metrics := sdkmetric.NewManualReader()
+	meter := sdkmetric.NewMeterProvider(sdkmetric.WithReader(metrics)).Meter("example.com/billing")
+
+	election := recipes.NewElection(q.Manager, "scheduler")
+	_, err = meter.Int64ObservableGauge("scheduler.leader",
+		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+			if election.IsLeader() {
+				o.Observe(1)
+			} else {
+				o.Observe(0)
+			}
+			return nil
+		}))
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	var lastSuccess atomic.Int64 // in Unix seconds; 0 until the job has succeeded in this process
+	_, err = meter.Int64ObservableGauge("reminders.last_success", metric.WithUnit("s"),
+		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+			o.Observe(lastSuccess.Load())
+			return nil
+		}))
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	show := func(when string) { // in place of a scrape
+		var all metricdata.ResourceMetrics
+		if err := metrics.Collect(ctx, &all); err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(when)
+		for _, m := range all.ScopeMetrics[0].Metrics {
+			fmt.Println(" ", m.Name, "above 0:", m.Data.(metricdata.Gauge[int64]).DataPoints[0].Value > 0)
+		}
+	}
+	show("at the start")
+
+	job := recipes.Job{Manager: q.Manager, Name: "reminders", Period: time.Minute}
+	_, err = job.Run(ctx, func(context.Context, *redlock.Lock) error {
+		// Send the reminders here, and return early if that fails.
+		lastSuccess.Store(time.Now().Unix())
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	campaign, stop := context.WithCancel(ctx)
+	defer stop()
+	_ = election.Run(campaign, func(context.Context, *redlock.Lock) error {
+		show("as the leader, after a run")
+		stop()
+		return nil
+	})
+	// Output:
+	// at the start
+	//   scheduler.leader above 0: false
+	//   reminders.last_success above 0: false
+	// as the leader, after a run
+	//   scheduler.leader above 0: true
+	//   reminders.last_success above 0: true
 }

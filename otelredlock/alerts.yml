@@ -1,0 +1,62 @@
+# Alerting rules for the metrics of otelredlock. Add this file to the rule_files of Prometheus.
+#
+# Each rule on a counter has two parts. The first finds an increase in the last 5 minutes. The second finds a series
+# that has appeared above 0 in that time, which is no increase to Prometheus. That happens if an incident precedes the
+# first scrape of a process or of a node. A new Prometheus therefore also reports older incidents, for 5 minutes.
+groups:
+  - name: redlock
+    rules:
+      - alert: RedlockLockLost
+        expr: |
+          sum by (job) (
+            increase(redlock_lock_losses_total[5m]) > 0
+            or (
+              max_over_time(redlock_lock_losses_total[5m]) > 0
+              unless last_over_time(redlock_lock_losses_total[1h] offset 5m)
+            )
+          )
+        labels:
+          severity: critical
+        annotations:
+          summary: A lock of {{ $labels.job }} has expired or was lost, so work may have overlapped.
+          runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#why-a-lock-was-lost
+
+      - alert: RedlockNoQuorum
+        expr: |
+          sum by (job) (
+            increase(redlock_quorum_failures_total[5m]) > 0
+            or (
+              max_over_time(redlock_quorum_failures_total[5m]) > 0
+              unless last_over_time(redlock_quorum_failures_total[1h] offset 5m)
+            )
+          )
+        labels:
+          severity: critical
+        annotations:
+          summary: Acquisitions of {{ $labels.job }} have failed because too few nodes work.
+          runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#errors
+
+      - alert: RedlockNodeDown
+        expr: max by (job, redlock_node_name) (redlock_node_status{redlock_node_state="down"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The node {{ $labels.redlock_node_name }} of {{ $labels.job }} has been down for 5 minutes.
+          runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#log-messages
+
+      # A failover can cause one rejection, so this is only a warning.
+      - alert: RedlockNodeRejectsCommands
+        expr: |
+          sum by (job, redlock_node_name) (
+            increase(redlock_node_rejections_total[5m]) > 0
+            or (
+              max_over_time(redlock_node_rejections_total[5m]) > 0
+              unless last_over_time(redlock_node_rejections_total[1h] offset 5m)
+            )
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: The node {{ $labels.redlock_node_name }} of {{ $labels.job }} is up, but rejects commands.
+          runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#log-messages
