@@ -34,6 +34,7 @@ const (
 	WithPeriodCheck  = "b44c30aa9fee176f267d9cd528e0c0f25afc9146" // a period such as 86400000 is refused
 	WithSleepTimer   = "f318f53d89d570aa3761ab3bd800e66e0cf7f585" // the timer of a lock counts a sleep
 	WithBothClocks   = "e47f5e34bb427a82ec9ebdf6c6ad533c6bca52a8" // extensions and the age of a lock count a sleep too
+	WithTLSChecks    = "8cb2f7bbe218fb8ea23ce4f71eedce65a0f4371c" // an address that would expose its password is refused
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -59,6 +60,7 @@ var Releases = []Release{
 	{WithPeriodCheck, "55a24b7a"},
 	{WithSleepTimer, "55a24b7a"},
 	{WithBothClocks, "55a24b7a"},
+	{WithTLSChecks, "55a24b7a"},
 }
 
 // Current is the version of the working tree.
