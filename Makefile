@@ -62,7 +62,7 @@ test_modules = status=0; \
 	exit $$status
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
-.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis ubuntu postgresql lint tidy pin release published vuln fuzz fuzz-once controls cross clean
+.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis ubuntu postgresql prometheus lint tidy pin release published vuln fuzz fuzz-once controls cross clean
 .PHONY: bench bench-throughput bench-matrix bench-contention bench-shared bench-renewal bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
@@ -97,14 +97,14 @@ suite-race: counts
 suite-full: counts servers
 	@cd test && $(COUNTS) run test/integration $(GO_TEST) -race -tags full $(ON_SERVERS) ./integration
 
-# cli, docs and release also run alone. The first crowds out the servers of others, the second has a demo with
-# short timeouts, and the third compiles old versions.
-suite-rest: counts servers
-	@cd test && status=0 && for package in cli docs release; do \
+# cli, docs, monitoring and release also run alone. The first crowds out the servers of others, the second has a demo
+# with short timeouts, the third has scrapes that time out after a second, and the last compiles old versions.
+suite-rest: counts servers prometheus
+	@cd test && status=0 && for package in cli docs monitoring release; do \
 		$(COUNTS) run test/$$package $(GO_TEST) -race -tags full $(ON_SERVERS) ./$$package || status=1; \
 	done; \
 	$(COUNTS) run "rest of test" $(GO_TEST) -race -tags full $(ON_SERVERS) \
-		$$($(GO) list -tags full ./... | grep -Ev '/(integration|cli|docs|release)$$') && exit $$status
+		$$($(GO) list -tags full ./... | grep -Ev '/(integration|cli|docs|monitoring|release)$$') && exit $$status
 
 # The S3 server is compiled first, so that this does not count against the timeout of the tests.
 suite-fencing: counts redis postgresql
@@ -155,6 +155,9 @@ ubuntu: ## With sudo, allow user namespaces until the next boot, for the tests o
 postgresql: ## Unpack PostgreSQL under .bin unless it is installed
 	@command -v postgres >/dev/null || compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || \
 		scripts/servers.sh postgresql
+
+prometheus: ## Unpack Prometheus under .bin unless it is installed
+	@command -v prometheus >/dev/null || scripts/servers.sh prometheus
 
 lint: .bin/$(GOLANGCI_LINT) vuln ## Check style, formatting, go.mod files, tags and known vulnerabilities, and report old pins
 	@status=0; \

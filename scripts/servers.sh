@@ -4,12 +4,12 @@
 #
 #   scripts/servers.sh NAME...
 #
-# NAME is redis-6.0, redis-7.0, redis-8.0, valkey-8.1, valkey-9 or postgresql. The
-# programs end up in .bin/servers/NAME/bin. Each server brings the libraries and the
+# NAME is redis-6.0, redis-7.0, redis-8.0, valkey-8.1, valkey-9, postgresql or prometheus.
+# The programs end up in .bin/servers/NAME/bin. Each server brings the libraries and the
 # dynamic loader of its own Debian release, so it does not depend on the host's release.
 #
-# Those names require Debian. The name redis stands for any server that make test can use, and
-# also works on Ubuntu. It unpacks nothing if such a server is installed.
+# Those names require Debian, except that prometheus also works on Ubuntu. So does the name redis, which
+# stands for any server that make test can use. It unpacks nothing if such a server is installed.
 set -euo pipefail
 unset CDPATH
 
@@ -138,16 +138,22 @@ unpack() {
 	mv -T "$work/root" "$bin/servers/$name"
 }
 
+# any_release prints the release for a package whose version does not matter. On Debian, the host's own
+# may be too old, for example with Redis 6.
+any_release() {
+	if grep -qsx 'ID=debian' /etc/os-release; then
+		echo trixie
+	else
+		echo host
+	fi
+}
+
 # obtain_any unpacks a Redis, unless a suitable server is installed.
 obtain_any() {
-	local release=host
 	if is_recent redis-server || is_recent valkey-server; then
 		return
 	fi
-	if grep -qsx 'ID=debian' /etc/os-release; then
-		release=trixie # the host's own release may have Redis 6
-	fi
-	unpack redis "$release" redis-server usr/bin/redis-server
+	unpack redis "$(any_release)" redis-server usr/bin/redis-server
 	if ! is_recent "$bin/servers/redis/bin/redis-server"; then
 		rm -rf "$bin/servers/redis"
 		fail "the host's apt sources have no Redis 7.0 or newer; add Redis's own apt repository to them"
@@ -163,6 +169,7 @@ obtain() {
 	valkey-8.1) unpack "$1" trixie valkey-server usr/bin/valkey-server ;;
 	valkey-9) unpack "$1" forky valkey-server usr/bin/valkey-server ;;
 	postgresql) unpack "$1" trixie postgresql-17 usr/lib/postgresql/17/bin/{initdb,postgres} ;;
+	prometheus) unpack "$1" "$(any_release)" prometheus usr/bin/prometheus ;;
 	*) fail "unknown server $1" ;;
 	esac
 }

@@ -44,7 +44,7 @@ jobs:
       - run: make cross
         if: ${{ !cancelled() }}
       # The servers run in Docker, which macOS runners lack. Ubuntu's have it, and PostgreSQL.
-      - run: make ubuntu
+      - run: make ubuntu prometheus
         if: ${{ !cancelled() && runner.os == 'Linux' }}
       - run: make test-all
         if: ${{ !cancelled() && runner.os == 'Linux' }}
