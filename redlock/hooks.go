@@ -33,7 +33,7 @@ type Hooks struct {
 
 	// NodeRejected reports that a node is up, but has lost a vote because of Err. For example, its server is out
 	// of memory, cannot save, or denies a command, or its replicas do not acknowledge a write. The first
-	// rejection is reported at once, and then at most one a minute for each node. Contention is no rejection.
+	// rejection is reported at once, and then at most one a minute for each node. Contention does not count.
 	NodeRejected func(NodeEvent)
 }
 

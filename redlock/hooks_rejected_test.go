@@ -130,7 +130,36 @@ func TestNodeRejected_Rate(t *testing.T) {
 	})
 }
 
-// What is no fault of a server that is up is no rejection. The table covers migrations and failovers.
+// A connection that ends while WAIT is in flight is not a rejection.
+func TestNodeRejected_InterruptedWait(t *testing.T) {
+	t.Parallel()
+	for name, interrupt := range map[string]func(*rig){
+		"crash":   func(r *rig) { r.nodes[1].Kill() },
+		"silence": func(r *rig) { r.nodes[1].DropConnections() },
+		"Close":   func(r *rig) { _ = r.Close(withTimeout(r.t, time.Millisecond)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			watchOnBothTransports(t, 1, func(t *testing.T, r *rig, o *operator) {
+				r.nodes[1].OnCommand(when("WAIT", fakeredis.Action{Drop: true}))
+				r.mustLock(r.Manager, "a")
+				r.nodes[1].OnCommand(nil)
+				r.requireKeys("a", 3)
+				interrupt(r)
+				o.requireNoRejection(t)
+			})
+		})
+	}
+}
+
+func (o *operator) requireNoRejection(t *testing.T) {
+	t.Helper()
+	faketime.Advance(cleanupTime)
+	if news := fmt.Sprint(o.drain(), o.log.String()); strings.Contains(news, "reject") {
+		t.Fatalf("events and log = %s, want no rejection", news)
+	}
+}
+
+// Routine events are not rejections. The table covers migrations and failovers.
 func TestNodeRejected_Routine(t *testing.T) {
 	t.Parallel()
 	for name, routine := range map[string]func(t *testing.T, r *rig){
@@ -189,10 +218,7 @@ func TestNodeRejected_Routine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			watchOnBothTransports(t, 0, func(t *testing.T, r *rig, o *operator) {
 				routine(t, r)
-				faketime.Advance(cleanupTime)
-				if news := fmt.Sprint(o.drain(), o.log.String()); strings.Contains(news, "reject") {
-					t.Fatalf("events and log = %s, want no rejection", news)
-				}
+				o.requireNoRejection(t)
 			})
 		})
 	}

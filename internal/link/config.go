@@ -79,7 +79,7 @@ func (cfg *Config) WaitError(r *Reply) error {
 	case r.Kind != KindInteger:
 		return ErrProtocol
 	case r.N < int64(cfg.Replicas):
-		return fmt.Errorf("the replicas did not acknowledge the write in time (%d of %d)", r.N, cfg.Replicas)
+		return replyError(fmt.Sprintf("the replicas did not acknowledge the write in time (%d of %d)", r.N, cfg.Replicas))
 	}
 	return nil
 }

@@ -218,10 +218,13 @@ var contextErrorTexts = strings.NewReplacer(
 	context.Canceled.Error(), "no reply in time",
 )
 
-// replyError is an error reply from a server.
+// replyError is a failure that a server has reported: an error reply, or a reply to WAIT with too few replicas.
 type replyError string
 
 func (e replyError) Error() string { return string(e) }
+
+// IsReply reports whether err comes from a server's reply, and not from the lack of one.
+func IsReply(err error) bool { return errors.As(err, new(replyError)) }
 
 // serverError removes control characters from an error reply, and the arguments that "unknown
 // command" echoes, which may include a token.

@@ -13,10 +13,11 @@ import (
 // rejectionInterval is the shortest time between two reports of a node's rejections.
 const rejectionInterval = time.Minute
 
-// isRejection reports whether a server that is up has cost its node a vote with a plausible reply. NOSCRIPT
-// remains only if the command is too old to be sent again, and is no fault of the server.
+// isRejection reports whether a vote has failed because of the reply of a server that stays connected. NOSCRIPT
+// gets here only if the command is too old to be sent again, which is not the server's fault.
 func (c *command) isRejection(result *Result) bool {
-	return result.Vote == Failed && !result.Unreachable && !c.kind.advisory() && !link.HasCode(result.Err, "NOSCRIPT")
+	failedByReply := result.Vote == Failed && !result.Unreachable && link.IsReply(result.Err)
+	return failedByReply && !c.kind.advisory() && !link.HasCode(result.Err, "NOSCRIPT")
 }
 
 // reportRejectionLocked reports a rejection, unless it has recently reported another.
