@@ -76,7 +76,7 @@ func (r *runner) run(ctx context.Context) error {
 func (r *runner) hooks() redlock.Hooks {
 	hooks := redlock.Hooks{Refused: r.reportHolder(), Renewed: r.noteRenewal, NodeDown: r.warnOfNodes()}
 	if r.flags.flock.verbose {
-		hooks.NodeRejected = hooks.NodeDown
+		hooks.NodeRejected = r.warnOfNodes() // its own, so that a rejection does not hide a later outage
 	}
 	return hooks
 }

@@ -242,7 +242,8 @@ func TestRun_NodeWarning(t *testing.T) {
 	p.wait(0)
 }
 
-// A node that rejects writes is reported like one that is down: once, and only under --verbose.
+// A node that rejects writes is reported like one that is down: once, and only under --verbose. That does not
+// hide its outage.
 func TestRun_NodeRejects(t *testing.T) {
 	b := newBed(t, 2)
 	healthy := b.nodes
@@ -268,7 +269,9 @@ func TestRun_NodeRejects(t *testing.T) {
 
 		verbose := b.start("redlock run --verbose" + run)
 		verbose.expect("warning: node " + third.Addr + " does not vote")
+		third.Kill(t)
+		verbose.expect("warning: node " + third.Addr + " does not vote")
 		verbose.send("\n")
-		require.Equal(t, "warnings", strings.Count(verbose.wait(0), "warning"), 1)
+		require.Equal(t, "warnings", strings.Count(verbose.wait(0), "warning"), 2)
 	}
 }
