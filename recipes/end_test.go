@@ -335,7 +335,24 @@ func TestEnd_CauseInGroup(t *testing.T) {
 		n.rejectRenewals()
 		wantCause(t, require.Receive(t, "LockAll", waiting))
 		faketime.Sleep(time.Minute)
-		wantCause(t, g.Unlock(t.Context()))
+		err = g.Unlock(t.Context())
+		wantCause(t, err)
+		require.Equal(t, "joined errors", len(err.(interface{ Unwrap() []error }).Unwrap()), 3)
+	})
+}
+
+// A failed renewal is not blamed for a loss.
+func TestEnd_CauseOfLoss(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		err := inGroup(t.Context(), n.manager(), func(ctx context.Context, lock *redlock.Lock) error {
+			faketime.Sleep(5 * roundTrip)
+			n.each(func(node *fakeredis.Node) { node.Do("DEL", lock.Resource()) })
+			<-ctx.Done()
+			n.rejectRenewals()
+			faketime.Sleep(time.Minute) // the other locks expire
+			return context.Cause(ctx)
+		})
+		require.Equal(t, "error", err, redlock.ErrLost)
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/redlock-go/redlock/internal/cancellation"
-	"github.com/redlock-go/redlock/internal/expiry"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -59,11 +58,11 @@ func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts .
 // giveUp releases a group of which a lock has ended before its use. It returns the cause of that end, which
 // also matches [redlock.ErrClosed] if the manager is closed.
 func (g *Group) giveUp(ctx context.Context, cause error) error {
-	err, renewalErr := expiry.CutCause(g.Unlock(ctx))
-	if errors.Is(err, redlock.ErrClosed) {
+	errs, renewalErr := unlockAll(ctx, g.members())
+	if errors.Is(errors.Join(errs...), redlock.ErrClosed) {
 		return fmt.Errorf("%w: %w", cause, redlock.ErrClosed)
 	}
-	return expiry.WithCause(cause, renewalErr)
+	return explainExpiry(cause, renewalErr)
 }
 
 // unbatchedWithoutWait is how many resources a call that cannot wait acquires one at a time. Simultaneous batches
@@ -128,7 +127,7 @@ func (g *Group) acquireFree(
 		return true, nil
 	}
 	g.locks = append(g.locks, locks[:blocked]...)
-	_ = unlockAll(ctx, locks[blocked:])
+	_, _ = unlockAll(ctx, locks[blocked:])
 	for _, err := range errs {
 		mayPass := err == nil || errors.Is(err, redlock.ErrTaken) || errors.Is(err, redlock.ErrNoQuorum)
 		if !mayPass || errors.Is(err, redlock.ErrAlreadyHeld) {
@@ -182,4 +181,10 @@ func (g *Group) Context(parent context.Context) context.Context {
 }
 
 // Unlock releases all locks that are not released yet, and joins the errors of [redlock.Lock.Unlock].
-func (g *Group) Unlock(ctx context.Context) error { return unlockAll(ctx, g.members()) }
+func (g *Group) Unlock(ctx context.Context) error {
+	errs, renewalErr := unlockAll(ctx, g.members())
+	if first := slices.IndexFunc(errs, isExpiry); first >= 0 {
+		errs[first] = explainExpiry(errs[first], renewalErr)
+	}
+	return errors.Join(errs...)
+}

@@ -36,7 +36,7 @@ type lease struct {
 	extras           *extras       // created on demand
 }
 
-// The extras are the part of a lease that many locks never need, and that would make each of them larger.
+// The extras of a lease are its listeners and its last failure. Many locks have neither, and are smaller without them.
 type extras struct {
 	done       chan struct{}
 	contexts   map[*lockContext]struct{}
@@ -45,11 +45,11 @@ type extras struct {
 
 // notify announces the end of the lease. That happens under its mutex, so that nobody can learn of the end before
 // the contexts and the channel.
-func (to *extras) notify(cause error) {
-	for c := range to.contexts {
+func (e *extras) notify(cause error) {
+	for c := range e.contexts {
 		c.cancel(cause)
 	}
-	close(to.done) // last, because its receivers do not need the mutex
+	close(e.done) // last, because its receivers do not need the mutex
 }
 
 func (ls *lease) deadline() time.Time {

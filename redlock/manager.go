@@ -238,10 +238,13 @@ func (l *Lock) wrapError(ctx context.Context, op string, err error) error {
 
 // explainExpiry adds the last renewal's error to the text of err, if err reports that l has expired after it.
 func (l *Lock) explainExpiry(err error) error {
-	if !errors.Is(err, ErrExpired) {
-		return err
+	if err == nil {
+		return nil
 	}
-	return expiry.WithCause(err, l.lease.expiryCause())
+	if renewalErr := l.lease.expiryCause(); renewalErr != nil && errors.Is(err, ErrExpired) {
+		return expiry.WithRenewalErr(err, renewalErr)
+	}
+	return err
 }
 
 // isArgumentError reports whether err is itself a *ConfigError. A wrapped one belongs to a node.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"strings"
 	"testing"
@@ -138,5 +139,7 @@ func TestDo_CauseOfOtherErrors(t *testing.T) {
 		require.Equal(t, "error of the work", err, errWork)
 		err = r.Do(t.Context(), "a", failFor(5*time.Second, redlock.ErrExpired))
 		require.Equal(t, "expiry of another lock", err, redlock.ErrExpired)
+		typedNil := error((*fs.PathError)(nil)) // its methods panic
+		require.Equal(t, "typed nil", r.Do(t.Context(), "a", failFor(0, typedNil)), typedNil)
 	})
 }
