@@ -11,8 +11,8 @@
 //
 // # Metrics
 //
-// Durations are histograms in seconds, with buckets from 0.1 ms to 60 s. Those of
-// holds go on to 4 hours.
+// Durations are histograms in seconds, with buckets from 0.1 ms to 60 s. The buckets
+// of redlock.hold.duration extend to 4 hours.
 //
 //	redlock.acquire.duration   Lock, TryLock, Do and Resume: time to acquire, including waiting
 //	redlock.wait.duration      acquisitions that had to wait
@@ -29,8 +29,12 @@
 //
 // A lock counts as held from its acquisition until it is released, expires or is
 // lost. If Unlock finds that a quorum no longer stores the lock, that also counts
-// as a loss. A call that is canceled before the nodes reply can have the outcome
-// no_quorum, but is no quorum failure.
+// as a loss.
+//
+// A call with the outcome no_quorum does not count as a quorum failure if a
+// majority of the nodes may work. That is the case if it is canceled before they
+// reply, if its deadline leaves them less than 100 ms, or if it meets a contender
+// while a node is down.
 //
 // Node metrics have the attribute redlock.node.name, the name used in errors and
 // logs. The status and the transitions also have redlock.node.state, which is up or

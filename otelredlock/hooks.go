@@ -121,21 +121,10 @@ func (r *recorder) acquired(e redlock.LockEvent) {
 }
 
 func (r *recorder) refused(e redlock.LockEvent) {
-	r.first.Do(r.startCounters)
-	if isQuorumFailure(e.Err) {
+	if isQuorumFailure(e) {
 		r.quorumFailures.Add(e.Context, 1)
 	}
 	r.called(r.acquire, "redlock acquire", e)
-}
-
-// isQuorumFailure reports whether the nodes are to blame for a missing quorum. A
-// call that is canceled before their replies lacks one too, even if they work.
-func isQuorumFailure(err error) bool {
-	if votes, voted := errors.AsType[*redlock.QuorumError](err); voted && errors.Is(err, context.Canceled) {
-		tolerated := (votes.Total - 1) / 2
-		return errors.Is(err, redlock.ErrNoQuorum) && votes.Failed > tolerated
-	}
-	return errors.Is(err, redlock.ErrNoQuorum)
 }
 
 func (r *recorder) waited(e redlock.LockEvent) {

@@ -189,10 +189,11 @@ func TestHooks_ErrorTypes(t *testing.T) {
 func TestHooks_GlobalProviders(t *testing.T) {
 	hooks, err := otelredlock.Hooks()
 	require.NoError(t, err)
+	hooks.Refused(redlock.LockEvent{Context: t.Context(), Err: redlock.ErrTaken})
 	tel := global()
 	tel.t = t
 	spans := len(tel.spans.GetSpans())
-	hooks.Refused(redlock.LockEvent{Context: t.Context(), Err: redlock.ErrTaken})
+	hooks.Acquired(redlock.LockEvent{Context: t.Context()})
 	tel.wantMetric("redlock.lock.losses", counts{failed("expired"): 0, failed("lost"): 0})
 	tel.wantMetric("redlock.quorum.failures", counts{"": 0})
 	require.Equal(t, "spans", len(tel.spans.GetSpans()), spans+1)
@@ -272,7 +273,7 @@ func TestHooks_ZeroCounters(t *testing.T) {
 	tel.wantMetric("redlock.node.rejections", counts{"redlock.node.name=a": 1, "redlock.node.name=b": 0})
 }
 
-// An acquisition is a quorum failure if the nodes are down or silent, but not if it is contended or canceled.
+// An acquisition is a quorum failure if a majority is down or silent, but not if it may work.
 func TestHooks_QuorumFailures(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -280,37 +281,38 @@ func TestHooks_QuorumFailures(t *testing.T) {
 		m, err := redlock.New(redlock.Config{Nodes: q.Nodes()}, redlock.WithHooks(tel.hooks))
 		require.NoError(t, err)
 		defer m.Close(t.Context())
-		wantFailures := func(ctx context.Context, outcome error, failures int64) {
+		wantFailures := func(ctx context.Context, outcome error, failures int64, opts ...redlock.LockOption) {
 			t.Helper()
-			_, err := m.TryLock(ctx, "a")
+			_, err := m.Lock(ctx, "a", append([]redlock.LockOption{redlock.WithWait(0)}, opts...)...)
 			require.ErrorIs(t, err, outcome)
 			tel.wantMetric("redlock.quorum.failures", counts{"": failures})
 		}
-		canceledSoon := func() context.Context {
+		canceledAfter := func(d time.Duration) context.Context {
 			ctx, cancel := context.WithCancel(t.Context())
-			time.AfterFunc(time.Millisecond, cancel)
+			time.AfterFunc(d, cancel)
 			return ctx
 		}
-		_, err = q.Manager.TryLock(t.Context(), "a", redlock.WithTTL(time.Hour))
+		deadlineIn := func(d time.Duration) context.Context {
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			t.Cleanup(cancel)
+			return ctx
+		}
+		holder, err := redlock.New(redlock.Config{Nodes: q.Nodes()[2:], TTL: time.Hour}) // on the last node only
 		require.NoError(t, err)
-		wantFailures(t.Context(), redlock.ErrTaken, 0)
-
-		q.PauseNode(0)
-		q.PauseNode(1)
-		wantFailures(canceledSoon(), redlock.ErrNoQuorum, 0)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		wantFailures(ctx, redlock.ErrNoQuorum, 1)
-
+		defer holder.Close(t.Context())
+		_, err = holder.TryLock(t.Context(), "a")
+		require.NoError(t, err)
 		q.StopNode(0)
+		wantFailures(t.Context(), redlock.ErrNoQuorum, 0)
+
+		q.PauseNode(1)
+		wantFailures(canceledAfter(200*time.Millisecond), redlock.ErrNoQuorum, 0)
+		wantFailures(deadlineIn(99*time.Millisecond), redlock.ErrNoQuorum, 0)
+		wantFailures(deadlineIn(100*time.Millisecond), redlock.ErrNoQuorum, 1)
+
 		q.StopNode(1)
 		wantFailures(t.Context(), redlock.ErrNoQuorum, 2)
-		faketime.Advance(time.Minute)
-		ctx, cancel = context.WithCancel(t.Context())
-		time.AfterFunc(time.Minute, cancel)
-		_, err = m.Lock(ctx, "a", redlock.WithWait(time.Hour)) // canceled, but only after the nodes have failed
-		require.ErrorIs(t, err, redlock.ErrNoQuorum, context.Canceled)
-		tel.wantMetric("redlock.quorum.failures", counts{"": 3})
+		wantFailures(canceledAfter(time.Minute), context.Canceled, 3, redlock.WithWait(time.Hour))
 	})
 }
 

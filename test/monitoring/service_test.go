@@ -155,7 +155,7 @@ func (s *service) contend() {
 				err := m.Do(s.t.Context(), "invoice", func(ctx context.Context, _ *redlock.Lock) error {
 					impatient, cancel := context.WithCancel(context.WithoutCancel(ctx))
 					defer cancel()
-					time.AfterFunc(time.Duration(i)*5*time.Microsecond, cancel)
+					time.AfterFunc(time.Duration(i)*5*time.Microsecond, cancel) // a deadline would count after a pause
 					if _, err := m.TryLock(impatient, "invoice"); err == nil {
 						return errors.New("two holders")
 					}
