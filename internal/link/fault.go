@@ -54,23 +54,21 @@ var knownFaults = []struct{ pattern, setting, problem string }{
 // userOnlyHint is for redis://word@host, in which redis-cli takes the word for a password.
 const userOnlyHint = " (there is a user name but no password; if it is the password, write redis://:password@host)"
 
-const turnsVerificationOff = ", which turns verification off)"
-
 // remedies follow the known faults of these settings. Some providers offer only a self-signed certificate.
 // They have no "?", because the URI may have a query already.
 var remedies = map[string]string{
-	"ssl_ca_certs": " (add the option ssl_ca_certs=FILE with the provider's CA, or if it has none, skip_verify=true" +
-		turnsVerificationOff,
-	"tls_server_name": " (add the option tls_server_name=NAME, or for a self-signed certificate, skip_verify=true" +
-		turnsVerificationOff,
+	"ssl_ca_certs": " (add the option ssl_ca_certs=FILE with the provider's CA, or if it has none, " +
+		"skip_verify=true, which turns verification off)",
+	"tls_server_name": " (add the option tls_server_name=NAME, or for a self-signed certificate, " +
+		"skip_verify=true, which turns verification off)",
 }
 
 // clientRemedies replace remedies for a user's client.
 var clientRemedies = map[string]string{
-	"ssl_ca_certs": " (in " + ClientTLS + ", set RootCAs to the provider's CA, or if it has none, InsecureSkipVerify" +
-		turnsVerificationOff,
-	"tls_server_name": " (in " + ClientTLS + ", set ServerName, or for a self-signed certificate, InsecureSkipVerify" +
-		turnsVerificationOff,
+	"ssl_ca_certs": " (in " + ClientTLS + ", set RootCAs to the provider's CA, or if it has none, " +
+		"InsecureSkipVerify, which turns verification off)",
+	"tls_server_name": " (in " + ClientTLS + ", set ServerName, or for a self-signed certificate, " +
+		"InsecureSkipVerify, which turns verification off)",
 	"ssl_certfile": " (in " + ClientTLS + ", set Certificates)",
 }
 
