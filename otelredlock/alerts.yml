@@ -1,8 +1,9 @@
 # Alerting rules for the metrics of otelredlock. Add this file to the rule_files of Prometheus.
 #
 # Each rule on a counter has two parts. The first finds an increase in the last 5 minutes. The second finds a series
-# that has appeared above 0 in that time, which is no increase to Prometheus. That happens if an incident precedes the
-# first scrape of a process or of a node. A new Prometheus therefore also reports older incidents, for 5 minutes.
+# that has appeared above 0 in that time, which Prometheus does not count as an increase. That happens if an incident
+# precedes the first scrape of a process or of a node. A series is new if it has no sample in the hour before, so a
+# failed scrape does not repeat an alert. A new Prometheus reports older incidents too, for 5 minutes.
 groups:
   - name: redlock
     rules:
@@ -36,6 +37,7 @@ groups:
           summary: Acquisitions of {{ $labels.job }} have failed because too few nodes work.
           runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#errors
 
+      # A node that is removed while it is down keeps that status until the process restarts.
       - alert: RedlockNodeDown
         expr: max by (job, redlock_node_name) (redlock_node_status{redlock_node_state="down"}) > 0
         for: 5m
@@ -58,5 +60,5 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The node {{ $labels.redlock_node_name }} of {{ $labels.job }} is up, but rejects commands.
+          summary: The node {{ $labels.redlock_node_name }} of {{ $labels.job }} is up, but has rejected commands.
           runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#log-messages
