@@ -33,8 +33,8 @@
 //
 // A call with the outcome no_quorum does not count as a quorum failure if a
 // majority of the nodes may work. That is the case if it is canceled before they
-// reply, if its deadline leaves them less than 100 ms, or if it meets a contender
-// while a node is down.
+// reply, if its deadline leaves them less than 100 ms, or if a majority has
+// replied, as under contention while a node is down.
 //
 // Node metrics have the attribute redlock.node.name, the name used in errors and
 // logs. The status and the transitions also have redlock.node.state, which is up or

@@ -91,8 +91,8 @@ func isQuorumFailure(e redlock.LockEvent) bool {
 	switch quorum := votes.Total/2 + 1; {
 	case votes.Total-votes.Failed < quorum:
 		return true
-	case votes.Yes+votes.No >= quorum: // either too late, or contended while a node is down
-		return votes.No == 0
+	case votes.Yes+votes.No >= quorum: // as under contention while a node is down
+		return false
 	default: // the caller has not waited for the other replies
 		return errors.Is(e.Err, context.DeadlineExceeded) && e.Duration >= minSilence
 	}
