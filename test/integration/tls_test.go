@@ -175,15 +175,16 @@ func TestTLS_TwoHints(t *testing.T) {
 	t.Parallel()
 	ca := servers.NewCA(t)
 	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.WrongName(t)}})
-	values := strings.NewReplacer("NAME", "192.0.2.1", "FILE", url.QueryEscape(ca.File(t)))
-	var options []string
-	ping := func() error { return open(t, parse(t, s.URI()+"?"+strings.Join(options, "&"))).Ping(t.Context()) }
+	values := strings.NewReplacer("NAME", "192.0.2.1", "FILE", ca.File(t))
+	options := url.Values{"ssl_ca_certs": {servers.NewCA(t).File(t)}} // the system's verifier has other errors on macOS
+	ping := func() error { return open(t, parse(t, s.URI()+"?"+options.Encode())).Ping(t.Context()) }
 	for range 2 {
 		hint := require.ErrorAs[*redlock.ConfigError](t, ping()).Msg
 		if strings.Contains(hint, "?") {
 			t.Errorf("hint = %q, want no question mark", hint)
 		}
-		options = append(options, values.Replace(regexp.MustCompile(`\w+=(NAME|FILE)`).FindString(hint)))
+		name, value, _ := strings.Cut(regexp.MustCompile(`\w+=(NAME|FILE)`).FindString(hint), "=")
+		options.Set(name, values.Replace(value))
 	}
 	require.NoError(t, ping())
 }
@@ -199,7 +200,9 @@ func TestTLS_ClientHints(t *testing.T) {
 	}
 	wrongName := ca.Config(t)
 	wrongName.ServerName = "other.test"
-	for field, config := range map[string]*tls.Config{"is missing": nil, "RootCAs": {}, "ServerName": wrongName} {
+	for field, config := range map[string]*tls.Config{
+		"is missing": nil, "RootCAs": servers.NewCA(t).Config(t), "ServerName": wrongName,
+	} {
 		err := ping(config)
 		require.ErrorContains(t, err, "the client's TLSConfig", field)
 		if regexp.MustCompile(`rediss://|=`).MatchString(err.Error()) {
