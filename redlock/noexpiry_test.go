@@ -334,3 +334,18 @@ func TestNoExpiry_OutlastsNextUser(t *testing.T) {
 		r.requireKeys("a", 0)
 	})
 }
+
+// A node may reply to the acquire while the lock loses its expiry. Only the race detector can fail this test.
+func TestNoExpiry_ReplyDuringPersist(t *testing.T) {
+	t.Parallel()
+	for range 100 {
+		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+			r.connect()
+			r.nodes[2].SetDelay(0, rtt)
+			if lock, err := r.TryLock(withTimeout(t, rtt), "a", permanentJob...); err == nil {
+				r.mustUnlock(lock)
+			}
+			r.requireExecuted("a", 3)
+		})
+	}
+}

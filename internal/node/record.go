@@ -11,9 +11,9 @@ type Record struct {
 	Key       string
 	Token     Token
 	Fence     uint64 // the fencing token, or 0
-	NoExpiry  bool
-	Shared    bool // it is a reader
-	Unguarded bool // its writes do not check the restart guard; see package jobmark
+	NoExpiry  bool   // is set while replies may be due, so a node reads it only once its claim has ended
+	Shared    bool   // it is a reader
+	Unguarded bool   // its writes do not check the restart guard; see package jobmark
 
 	lostAfter   atomic.Uint32             // 1 plus the latest round whose confirmation a node has gone back on
 	reservation atomic.Pointer[time.Time] // see Reserve

@@ -143,7 +143,7 @@ func (t *releaseTracker) changed(rec *Record, before claim) {
 	case !after.ended && after.state == held:
 		t.supersede(rec)
 	}
-	if rec.NoExpiry && after.abandoned() && !before.abandoned() {
+	if after.abandoned() && !before.abandoned() && rec.NoExpiry { // last, because an attempt can still be setting it
 		t.standIn(rec)
 	}
 }
