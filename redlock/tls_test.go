@@ -91,15 +91,17 @@ func always(action fakeredis.Action) func(*fakeredis.Node) {
 	return func(n *fakeredis.Node) { n.OnCommand(when("", action)) }
 }
 
-// Each hint for a user's client names its TLSConfig, because the client may have no URI, or use TLS already.
+// Each hint for a user's client names its TLSConfig. One that uses TLS already is not told to enable it.
 func TestTLS_ClientHint(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
 		refuse(r.nodes[0])
-		err := r.newManager(onClient(r.newClient(redis.Options{}))).Ping(t.Context())
-		require.ErrorContains(t, err, "the client's TLSConfig")
-		if strings.Contains(err.Error(), "rediss://") {
-			t.Errorf("Ping = %v, want no advice to use rediss://", err)
+		for _, config := range []*tls.Config{nil, {}} { // the rig's Dialer ignores it
+			err := r.newManager(onClient(r.newClient(redis.Options{TLSConfig: config}))).Ping(t.Context())
+			require.ErrorContains(t, err, "the client's TLSConfig")
+			if config != nil && strings.Contains(err.Error(), "rediss://") {
+				t.Errorf("Ping = %v, want no advice to use rediss://", err)
+			}
 		}
 	})
 }
