@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
@@ -49,6 +50,23 @@ func TestDoAll_ReleaseFails(t *testing.T) {
 			return errJob
 		})
 		require.ErrorIs(t, err, errJob, redlock.ErrReleaseFailed, redlock.ErrNoQuorum)
+	})
+}
+
+// The error of a large group is short, and still matches a cause that only the last lock has.
+func TestDoAll_LargeGroup(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		err := recipes.DoAll(t.Context(), n.manager(), numbered("r", 500), func(ctx context.Context, g *recipes.Group) error {
+			last := g.Locks()[499]
+			require.NoError(t, n.manager().ForceUnlock(ctx, last.Resource()))
+			require.Receive(t, "the loss", last.Done())
+			n.rejectRenewals()
+			faketime.Sleep(time.Minute) // the other locks expire
+			return errJob
+		})
+		require.Between(t, "length of the error", len(err.Error()), 1, 4000)
+		require.ErrorIs(t, err, errJob, redlock.ErrReleaseFailed, redlock.ErrExpired, redlock.ErrLost)
+		require.ErrorContains(t, err, errJob.Error(), "MISCONF", "497 more")
 	})
 }
 

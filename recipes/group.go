@@ -193,4 +193,6 @@ func (g *Group) Context(parent context.Context) context.Context {
 }
 
 // Unlock releases all locks that are not released yet, and joins the errors of [redlock.Lock.Unlock].
+// The text of the error shows at most three of them and counts the others, but [errors.Is] and [errors.As]
+// examine them all.
 func (g *Group) Unlock(ctx context.Context) error { return unlockAll(ctx, g.members()) }

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
@@ -70,4 +71,29 @@ func TestGroup_Unlock(t *testing.T) {
 		n.each((*fakeredis.Node).Kill)
 		require.ErrorIs(t, g.Unlock(t.Context()), redlock.ErrNoQuorum)
 	})
+}
+
+// The error of Unlock shows three failed locks at most and counts the others, but unwraps to all of them.
+func TestGroup_UnlockErrors(t *testing.T) {
+	lastLines := map[int]string{1: "", 3: "", 4: "\n(and 1 more)", 500: "\n(and 497 more)"}
+	for failed, lastLine := range lastLines {
+		simulate(t, func(t *testing.T, n *network) {
+			g := n.lockAll(numbered("r", failed+1))
+			require.NoError(t, g.Locks()[0].Unlock(t.Context())) // a released lock is neither shown nor counted
+			n.each((*fakeredis.Node).Kill)
+			err := g.Unlock(t.Context())
+
+			errs := require.ErrorAs[joinedError](t, err).Unwrap()
+			require.Equal(t, "joined errors", len(errs), failed)
+			for i, lock := range g.Locks()[1:] {
+				require.Equal(t, "resource", require.ErrorAs[*redlock.QuorumError](t, errs[i]).Resource, lock.Resource())
+			}
+			require.Equal(t, "text", err.Error(), errors.Join(errs[:min(failed, 3)]...).Error()+lastLine)
+		})
+	}
+}
+
+type joinedError interface {
+	error
+	Unwrap() []error
 }
