@@ -36,6 +36,7 @@ const (
 	WithBothClocks   = "e47f5e34bb427a82ec9ebdf6c6ad533c6bca52a8" // extensions and the age of a lock count a sleep too
 	WithTLSChecks    = "8cb2f7bbe218fb8ea23ce4f71eedce65a0f4371c" // an address that would expose its password is refused
 	WithAlerts       = "424915e45ef9dd1b55d4c6cc66c6ca40cfe998e0" // rejections are reported, and an expiry names its cause
+	WithQuorumRule   = "7c822229054abd779968f422d20c91d61074233d" // only a failed majority counts as a quorum failure
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -63,6 +64,7 @@ var Releases = []Release{
 	{WithBothClocks, "55a24b7a"},
 	{WithTLSChecks, "55a24b7a"},
 	{WithAlerts, "55a24b7a"},
+	{WithQuorumRule, "55a24b7a"},
 }
 
 // Current is the version of the working tree.
