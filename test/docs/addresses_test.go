@@ -168,12 +168,12 @@ func TestAddresses_WithoutUser(t *testing.T) {
 	}
 }
 
-// A Sentinel accepts a host name for a master, and reports that name, only with both lines of the manual.
+// A Sentinel accepts a host name for a master, and reports that name, only with both hostnames lines of the manual.
 func TestAddresses_Sentinel(t *testing.T) {
 	t.Parallel()
 	var lines []string
 	for _, span := range pages.Spans(addressAdvice(t)) {
-		if strings.HasPrefix(span, "sentinel ") {
+		if strings.HasPrefix(span, "sentinel ") && strings.Contains(span, "-hostnames ") {
 			lines = append(lines, span)
 		}
 	}
