@@ -28,7 +28,7 @@ func (g *Group) members() []*redlock.Lock {
 
 // LockAll acquires all resources, waiting for their holders, or returns an error of
 // [redlock.Manager.Lock] and holds none. Duplicate names count once. If the call may wait, free resources take
-// one round trip.
+// one round trip. For an empty set, LockAll returns a [*redlock.ConfigError], so check for that case first.
 //
 // While it waits for a resource, LockAll holds only those that sort before it, so calls with
 // overlapping sets cannot deadlock. The options apply to each lock, including [redlock.WithWait];
