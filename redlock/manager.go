@@ -80,7 +80,8 @@ func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption)
 }
 
 // TryLock is like [Manager.Lock], but returns [ErrTaken] instead of waiting for a holder. The lock is not
-// renewed either. If concurrent callers split the vote, TryLock retries, so that one of them succeeds.
+// renewed either. If concurrent callers split the vote, TryLock retries, so that normally one of them
+// succeeds. ErrTaken does not prove that another caller gets the lock.
 //
 // It acquires a free resource even if others are waiting for it. The exceptions are a reader, which
 // gives way to a waiting writer, and a call with [WithoutBarging].
