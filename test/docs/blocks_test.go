@@ -73,8 +73,6 @@ func TestBlocks_RedisCommands(t *testing.T) {
 			}
 		}
 	}
-	// The rewrite that appendonly has started would outlive the server, and write to its directory.
-	awaitReply(t, server, "INFO persistence", "aof_rewrite_in_progress:0")
 }
 
 // runCommand sends a line of the manual to a server.

@@ -2,11 +2,14 @@ package servers
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // processRunner is a server that runs as a program of this machine.
@@ -16,7 +19,7 @@ type processRunner struct {
 	dir     string
 
 	process *exec.Cmd
-	done    chan struct{} // closed when process has ended
+	done    chan struct{} // closed when process and its children have ended
 	exited  atomic.Bool
 }
 
@@ -36,12 +39,15 @@ func (r *processRunner) start(context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }()
 	process := exec.Command(r.command[0], r.command[1:]...)
 	process.Dir = r.dir
 	process.Env = append(os.Environ(), r.env...)
-	process.Stdout, process.Stderr = log, log
+	// A writer that is not a file gets a pipe, so Wait also waits for the children that have inherited it.
+	// They could be killed as a process group, but Ctrl-C would not reach that.
+	process.Stdout = struct{ io.Writer }{log}
+	process.Stderr = process.Stdout
 	if err := process.Start(); err != nil {
+		_ = log.Close()
 		return err
 	}
 	done := make(chan struct{})
@@ -50,6 +56,7 @@ func (r *processRunner) start(context.Context) error {
 	// Joined by kill and stop, through done.
 	go func() {
 		_ = process.Wait()
+		_ = log.Close()
 		r.exited.Store(true)
 		close(done)
 	}()
@@ -59,8 +66,12 @@ func (r *processRunner) start(context.Context) error {
 func (r *processRunner) kill(context.Context) error {
 	// A process that has ended by itself is what kill wants.
 	_ = r.process.Process.Kill()
-	<-r.done
-	return nil
+	select {
+	case <-r.done:
+		return nil
+	case <-time.After(patience):
+		return fmt.Errorf("a child of the killed server still runs after %v", patience)
+	}
 }
 
 func (r *processRunner) pause(context.Context) error {

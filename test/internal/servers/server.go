@@ -44,7 +44,7 @@ type Server struct {
 // runner is a server's process, in a container or not.
 type runner interface {
 	start(ctx context.Context) error // again, after kill
-	kill(ctx context.Context) error  // SIGKILL; returns when it is gone
+	kill(ctx context.Context) error  // SIGKILL; returns when it and its children are gone
 	pause(ctx context.Context) error // SIGSTOP, or the freezer
 	resume(ctx context.Context) error
 	stop(ctx context.Context) error // for good, with what belongs to it
@@ -209,7 +209,7 @@ func (s *Server) Version(ctx context.Context) string {
 	return "unknown"
 }
 
-// Kill ends the server as by kill -9 and returns when it is gone.
+// Kill ends the server as by kill -9 and returns when it and its children are gone.
 func (s *Server) Kill(t testing.TB) {
 	t.Helper()
 	s.must(t, s.runner.kill)

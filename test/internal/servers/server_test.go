@@ -1,6 +1,7 @@
 package servers_test
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net"
@@ -41,6 +42,35 @@ func TestServer_PauseAndRestart(t *testing.T) {
 			keys, err := s.Client.DBSize(t.Context()).Result()
 			require.NoError(t, err)
 			require.Equal(t, "DBSIZE after a restart", keys, 0)
+		})
+	}
+}
+
+// When Kill returns, no child of the server runs. A child inherits the server's connections, so they stay open until
+// it has ended.
+func TestServer_KillWithChild(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []servers.Kind{servers.Installed, servers.Redis80} { // a process, and a container if possible
+		t.Run(kind.Name, func(t *testing.T) {
+			t.Parallel()
+			const saving = 4 * time.Second
+			s := servers.Start(t, kind, servers.Options{
+				Config: []string{fmt.Sprint("rdb-key-save-delay ", saving.Microseconds())},
+			})
+			require.NoError(t, s.Client.Set(t.Context(), "key", 1, 0).Err())
+			conn, err := net.Dial("tcp", s.Addr)
+			require.NoError(t, err)
+			defer conn.Close()
+			_, err = io.WriteString(conn, "BGSAVE\r\n")
+			require.NoError(t, err)
+			reply, err := bufio.NewReader(conn).ReadString('\n')
+			require.NoError(t, err)
+			require.Equal(t, "BGSAVE", reply, "+Background saving started\r\n")
+
+			s.Kill(t)
+			require.NoError(t, conn.SetReadDeadline(time.Now().Add(saving/2)))
+			_, err = conn.Read(make([]byte, 1))
+			require.ErrorIs(t, err, io.EOF)
 		})
 	}
 }

@@ -126,7 +126,7 @@ type shellRunner struct {
 	shell   *shell
 	command string
 	dir     string
-	pid     string // in the container
+	pid     string // in the container; setsid makes it that of a process group too
 }
 
 func containerLauncher(image, program string) launcher {
@@ -140,7 +140,7 @@ func runInContainer(ctx context.Context, image string, command, env []string, di
 	if err != nil {
 		return nil, err
 	}
-	words := append(append([]string{"env"}, env...), command...)
+	words := append(append([]string{"setsid", "env"}, env...), command...)
 	for i, word := range words {
 		words[i] = "'" + word + "'"
 	}
@@ -153,8 +153,9 @@ func (r *shellRunner) start(context.Context) (err error) {
 	return err
 }
 
+// kill ends the server's process group. The shell inherits the server's children, and reaps them while it sleeps.
 func (r *shellRunner) kill(context.Context) error {
-	return r.do("kill -KILL %[1]s; wait %[1]s; echo")
+	return r.do("kill -KILL %[1]s; wait %[1]s; while kill -KILL -%[1]s; do sleep 0.01; done; echo")
 }
 
 func (r *shellRunner) pause(context.Context) error { return r.do("kill -STOP %s; echo") }
