@@ -98,12 +98,18 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 	}
 }
 
+// keyOf returns the key on which an operation runs, or "" if it needs none. The transport must queue the
+// command by the same key, or it would blame one master of a cluster for the failure of another.
+func (n *Node) keyOf(op *Op) string {
+	if op.key == "" && n.layout.cluster { // some hosted clusters reject a script without a key
+		return n.cfg.KeyPrefix + "ping"
+	}
+	return op.key
+}
+
 func (n *Node) pingArgs(buf []string, op *Op) []string {
-	switch {
-	case op.key != "":
-		return append(buf, "1", op.key)
-	case n.layout.cluster: // some hosted clusters reject a script without a key
-		return append(buf, "1", n.cfg.KeyPrefix+"ping")
+	if key := n.keyOf(op); key != "" {
+		return append(buf, "1", key)
 	}
 	return append(buf, "0", "") // the argument is for hooks that expect a key
 }
