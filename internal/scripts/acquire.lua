@@ -34,7 +34,7 @@ if not redis.call('SET', KEYS[1], value, 'NX', 'PX', ARGV[2]) then
   -- A delayed command must not shorten a key that has been extended meanwhile.
   local left = redis.call('PTTL', KEYS[1])
   if left == -1 or left >= tonumber(ARGV[2]) then
-    redis.call('SET', KEYS[1], fence > 1 and value or other, 'KEEPTTL')
+    redis.call('SET', KEYS[1], fence > 1 and value or other, 'XX', 'KEEPTTL')
   else
     redis.call('SET', KEYS[1], fence > 1 and value or other, 'PX', ARGV[2])
   end

@@ -13,7 +13,7 @@ end
 if value ~= ARGV[1] and value ~= agreed then
   return 0
 end
-redis.call('SET', KEYS[1], agreed, 'KEEPTTL')
+redis.call('SET', KEYS[1], agreed, 'XX', 'KEEPTTL')
 if tonumber(redis.call('HGET', KEYS[2], ARGV[3]) or 0) < tonumber(ARGV[2]) then
   redis.call('HSET', KEYS[2], ARGV[3], ARGV[2])
 end

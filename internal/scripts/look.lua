@@ -9,6 +9,6 @@ if rejected or left == -2 then
 end
 local value = redis.call('GETRANGE', KEYS[1], 0, 1023)
 if ARGV[1] ~= '' and (value == ARGV[1] or string.sub(value, 1, #ARGV[1] + 1) == ARGV[1] .. '\31') then
-  redis.call('SET', KEYS[1], value, 'KEEPTTL')
+  redis.call('SET', KEYS[1], value, 'XX', 'KEEPTTL')
 end
 return {value, left}

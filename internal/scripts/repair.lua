@@ -17,7 +17,7 @@ if rejected then
 end
 local left = redis.call('PTTL', KEYS[1])
 if left == -1 or left >= tonumber(ARGV[2]) then
-  redis.call('SET', KEYS[1], ARGV[3], 'KEEPTTL')
+  redis.call('SET', KEYS[1], ARGV[3], 'XX', 'KEEPTTL')
 else
   redis.call('SET', KEYS[1], ARGV[3], 'PX', ARGV[2])
 end

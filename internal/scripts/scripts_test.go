@@ -86,3 +86,17 @@ func TestScripts_Scores(t *testing.T) {
 		require.Equal(t, "member_at for "+score, state.Get(2), lua.LValue(want))
 	}
 }
+
+// No SET with KEEPTTL can create a key, which would never expire. It is not enough that the script has found the
+// key, because a server replays the command alone from its append-only file.
+func TestScripts_KeepTTL(t *testing.T) {
+	calls := regexp.MustCompile(`.*'KEEPTTL'.*`).FindAllString(strings.Join(All, "\n"), -1)
+	if len(calls) == 0 {
+		t.Fatal("found no call with KEEPTTL")
+	}
+	for _, call := range calls {
+		if !strings.Contains(call, "'XX'") {
+			t.Errorf("want XX in: %s", call)
+		}
+	}
+}
