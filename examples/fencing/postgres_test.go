@@ -11,7 +11,22 @@ import (
 
 var errLate = errors.New("somebody else has had the lock since")
 
-// saveReport writes one row, unless a later holder has written it, or read it to do so.
+const reportsSchema = `
+CREATE TABLE reports (id text PRIMARY KEY, text text NOT NULL, fence bigint NOT NULL DEFAULT 0);
+INSERT INTO reports VALUES ('june', 'title')`
+
+// readReport reads a row in order to change it. It also stores the fencing token, because an earlier holder could
+// otherwise still write after this read, and that update would be lost. The row must exist.
+func readReport(ctx context.Context, db *pgx.Conn, id string, fence uint64) (text string, err error) {
+	row := db.QueryRow(ctx, "UPDATE reports SET fence = $2 WHERE id = $1 AND fence <= $2 RETURNING text", id, fence)
+	err = row.Scan(&text)
+	if errors.Is(err, pgx.ErrNoRows) {
+		err = errLate
+	}
+	return text, err
+}
+
+// saveReport writes a row, unless a later holder has written it, or has read it with readReport. The row must exist.
 func saveReport(ctx context.Context, db *pgx.Conn, id, text string, fence uint64) error {
 	done, err := db.Exec(ctx, "UPDATE reports SET text = $2, fence = $3 WHERE id = $1 AND fence <= $3", id, text, fence)
 	if err == nil && done.RowsAffected() == 0 {
@@ -20,29 +35,42 @@ func saveReport(ctx context.Context, db *pgx.Conn, id, text string, fence uint64
 	return err
 }
 
+// Both holders read a row, change the text and write it back. The stale one is refused although it writes first.
 func Example_postgresRow() {
-	db, err := pgx.Connect(ctx, "postgres://test@"+postgresAddr+"/postgres")
+	db := connect(newDatabase(reportsSchema))
+	defer func() { _ = db.Close(ctx) }()
+	first, second := twoHolders("june")
+	staleText, err := readReport(ctx, db, "june", first.Fence())
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer func() { _ = db.Close(ctx) }()
-	if _, err := db.Exec(ctx, `CREATE TABLE reports (id text PRIMARY KEY, text text, fence bigint NOT NULL DEFAULT 0);
-		INSERT INTO reports VALUES ('june', 'nothing yet')`); err != nil {
+	text, err := readReport(ctx, db, "june", second.Fence())
+	if err != nil {
 		log.Fatal(err)
 	}
-	first, second := twoHolders("june")
-	fmt.Println("second:", saveReport(ctx, db, "june", "all of it", second.Fence()))
-	fmt.Println("first:", saveReport(ctx, db, "june", "a half", first.Fence()))
+	fmt.Println("first:", saveReport(ctx, db, "june", staleText+", costs", first.Fence()))
+	fmt.Println("second:", saveReport(ctx, db, "june", text+", sales", second.Fence()))
 	// Output:
-	// second: <nil>
 	// first: somebody else has had the lock since
+	// second: <nil>
 }
 
-// inJob runs work in a transaction that no earlier holder of the job's lock can commit:
-// the row of the job stands for all that the job writes, whatever tables that is in.
+const jobsSchema = `
+CREATE TABLE jobs (name text PRIMARY KEY, fence bigint NOT NULL DEFAULT 0);
+CREATE TABLE balances (account text, amount int);
+INSERT INTO jobs VALUES ('import')`
+
+// inJob runs work in a transaction, unless a later holder of the job's lock has committed one. The row of the job,
+// which must exist, stands for all that work reads and writes, in any table.
 func inJob(ctx context.Context, db *pgx.Conn, job string, fence uint64, work func(pgx.Tx) error) error {
 	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
-		// First: the row stays locked until the end, so that nobody overtakes.
+		// A paused holder would keep the row locked, and block its successor. This timeout ends its session instead.
+		// Choose about the lock's TTL, and more than work ever takes between two statements. It does not cover a
+		// pause within a statement, such as COPY or a large result; transaction_timeout of PostgreSQL 17 does.
+		if _, err := tx.Exec(ctx, "SET LOCAL idle_in_transaction_session_timeout = '10s'"); err != nil {
+			return err
+		}
+		// The row stays locked until the transaction ends, so the work of two holders cannot overlap.
 		done, err := tx.Exec(ctx, "UPDATE jobs SET fence = $2 WHERE name = $1 AND fence <= $2", job, fence)
 		if err != nil {
 			return err
@@ -54,29 +82,23 @@ func inJob(ctx context.Context, db *pgx.Conn, job string, fence uint64, work fun
 	})
 }
 
-func Example_postgresJob() {
-	db, err := pgx.Connect(ctx, "postgres://test@"+postgresAddr+"/postgres")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer func() { _ = db.Close(ctx) }()
-	if _, err := db.Exec(ctx, `CREATE TABLE jobs (name text PRIMARY KEY, fence bigint NOT NULL DEFAULT 0);
-		CREATE TABLE balances (account text, amount int);
-		INSERT INTO jobs VALUES ('import')`); err != nil {
-		log.Fatal(err)
-	}
-	replace := func(amount int) func(pgx.Tx) error {
-		return func(tx pgx.Tx) error {
-			if _, err := tx.Exec(ctx, "DELETE FROM balances"); err != nil {
-				return err
-			}
-			_, err := tx.Exec(ctx, "INSERT INTO balances SELECT 'account ' || n, $1 FROM generate_series(1, 1000) n", amount)
+// setBalances returns the work of a job that replaces all balances.
+func setBalances(amount int) func(pgx.Tx) error {
+	return func(tx pgx.Tx) error {
+		if _, err := tx.Exec(ctx, "DELETE FROM balances"); err != nil {
 			return err
 		}
+		_, err := tx.Exec(ctx, "INSERT INTO balances SELECT 'account ' || n, $1 FROM generate_series(1, 1000) n", amount)
+		return err
 	}
+}
+
+func Example_postgresJob() {
+	db := connect(newDatabase(jobsSchema))
+	defer func() { _ = db.Close(ctx) }()
 	first, second := twoHolders("import")
-	fmt.Println("second:", inJob(ctx, db, "import", second.Fence(), replace(20)))
-	fmt.Println("first:", inJob(ctx, db, "import", first.Fence(), replace(10)))
+	fmt.Println("second:", inJob(ctx, db, "import", second.Fence(), setBalances(20)))
+	fmt.Println("first:", inJob(ctx, db, "import", first.Fence(), setBalances(10)))
 	var least, most int
 	if err := db.QueryRow(ctx, "SELECT min(amount), max(amount) FROM balances").Scan(&least, &most); err != nil {
 		log.Fatal(err)

@@ -14,7 +14,7 @@ import (
 // unpackedDir is where `make test-all` unpacks the servers that are not installed.
 const unpackedDir = "../../.bin/servers"
 
-// servers lists the servers that TestMain starts and the examples that use them.
+// servers lists the servers that TestMain starts and the examples and tests that use them.
 var servers = []*struct {
 	start    func() (stop func(), err error)
 	addr     *string
@@ -25,8 +25,10 @@ var servers = []*struct {
 	err  error
 }{
 	{start: startRedis, addr: &redisAddr, examples: []string{"Example_redis"}},
-	{start: startPostgres, addr: &postgresAddr, examples: []string{"Example_postgresRow", "Example_postgresJob"}},
-	{start: startS3, addr: &s3Addr, examples: []string{"Example_s3"}},
+	{start: startPostgres, addr: &postgresAddr, examples: []string{
+		"Example_postgresRow", "Example_postgresJob", "TestReadReport_StaleHolder", "TestInJob_PausedHolder",
+	}},
+	{start: startS3, addr: &s3Addr, examples: []string{"Example_s3", "TestPutObject_PausedHolder", "TestPutObject_Retry"}},
 }
 
 // Each example has a running server or is reported as skipped. An example cannot skip
