@@ -140,7 +140,7 @@ func (b *binder) set(key string, value any) {
 	text, _ := value.(string)
 	switch {
 	case target == nil && b.afterPassword:
-		b.fail("password", "%s", msgUnescapedPassword)
+		b.fail("password", "%s, or check for an unknown parameter after the password", msgUnescapedPassword)
 	case !isWellFormedKey(key):
 		b.fail("", "invalid key: a setting name has 1 to 40 letters, digits, hyphens or underscores")
 	case target == nil:

@@ -100,6 +100,16 @@ func TestParseNodes_MistypedTLSScheme(t *testing.T) {
 	}
 }
 
+// An unknown parameter after a password may be the rest of that password, so the error has both causes, but no name.
+func TestParseNodes_UnknownAfterPassword(t *testing.T) {
+	for _, input := range []string{
+		"redis://h?password=abc&s3cret=yes", "redis://h?master=m&sentinel_password=abc&db=1&s3cret",
+	} {
+		requireCause(t, input, "percent-encode the password")
+		requireCause(t, input, "unknown parameter after the password")
+	}
+}
+
 // A misplaced password does not become a part of a socket's name. A path can still contain @, & and a colon.
 func TestParseNodes_PasswordInSocket(t *testing.T) {
 	for input, cause := range map[string]string{
