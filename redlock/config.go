@@ -30,10 +30,11 @@ const (
 // A Config can be decoded from JSON or YAML, with the field names in snake case (node_timeout) and
 // durations as for [ParseDuration]. Printing or encoding it omits credentials.
 //
-// The Unmarshal methods of viper and koanf bypass that decoding. They reject URIs, silently drop settings such as
-// key_prefix, restart_guard and ssl, and read "margin: 2" as 2ns. Encode the section as JSON instead, and decode
-// that, as in the example "Loader". With viper, take it from v.AllSettings()["locks"], because Get ignores
-// overrides from the environment.
+// Any decoder that fills the fields by itself bypasses that decoding: a TOML package, the Unmarshal methods of viper
+// and koanf, and a YAML package for a field with the tag yaml:",inline". It silently drops settings such as
+// key_prefix, restart_guard and ssl, and may reject URIs or read "margin: 2" as 2ns. Decode the section into a map
+// instead, encode that as JSON, and decode the result, as in the example "Loader". With viper, take the map from
+// v.AllSettings()["locks"], because Get ignores overrides from the environment.
 type Config struct {
 	// Nodes are the independent servers that vote. A lock needs more than half of them, so an odd
 	// number is best. If Nodes is nil, the default is redis://localhost:6379, and New logs a
