@@ -101,6 +101,7 @@ func TestCluster_HealthyShards(t *testing.T) {
 func TestCluster_PingDuringFailover(t *testing.T) {
 	t.Parallel()
 	onMasterFaults(t, func(t *testing.T, c *clusterRig, fault masterFault) {
+		c.keyPrefix = "lock:"
 		m := c.newManager()
 		require.NoError(t, m.Ping(t.Context()))
 		fault.begin()
@@ -109,7 +110,7 @@ func TestCluster_PingDuringFailover(t *testing.T) {
 
 		failed := c.Shards()[fault.shard]
 		err = m.Ping(t.Context())
-		if failed == c.Owner("ping") {
+		if failed == c.Owner("lock:ping") {
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 			require.ErrorContains(t, err, "master "+failed.Master().Address())
 		} else {

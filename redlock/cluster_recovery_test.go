@@ -31,6 +31,8 @@ type clusterRig struct {
 	kind  clusterKind
 	seeds []string
 
+	keyPrefix string // of new managers
+
 	home, other *fakeredis.Shard // initially, home has the slot of slotTag
 }
 
@@ -120,7 +122,7 @@ func (c *clusterRig) newClient(options redis.ClusterOptions) *redis.ClusterClien
 func (c *clusterRig) newManagerOn(node redlock.Node) *redlock.Manager {
 	c.t.Helper()
 	node.Replicas = c.kind.replicas
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}})
+	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}, KeyPrefix: c.keyPrefix})
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
