@@ -31,10 +31,10 @@ const (
 // durations as for [ParseDuration]. Printing or encoding it omits credentials.
 //
 // Any decoder that fills the fields by itself bypasses that decoding: a TOML package, the Unmarshal methods of viper
-// and koanf, and a YAML package for a field with the tag yaml:",inline". It silently drops settings such as
-// key_prefix, restart_guard and ssl, and may reject URIs or read "margin: 2" as 2ns. Decode the section into a map
-// instead, encode that as JSON, and decode the result, as in the example "Loader". With viper, take the map from
-// v.AllSettings()["locks"], because Get ignores overrides from the environment.
+// and koanf, and yaml.v3 for a field with the tag yaml:",inline". It can silently drop settings such as key_prefix,
+// restart_guard and ssl, reject URIs, and read "margin: 2" as 2ns. In YAML, give the Config a key of its own.
+// Otherwise decode the section into a map, encode that as JSON, and decode the result, as in the example "Loader".
+// With viper, take the map from v.AllSettings()["locks"], because Get ignores overrides from the environment.
 type Config struct {
 	// Nodes are the independent servers that vote. A lock needs more than half of them, so an odd
 	// number is best. If Nodes is nil, the default is redis://localhost:6379, and New logs a

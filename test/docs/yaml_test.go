@@ -1,7 +1,6 @@
 package docs_test
 
 import (
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -116,26 +115,14 @@ func TestYAML_ParseNodes(t *testing.T) {
 	})
 }
 
-// An inline Config silently loses settings, as the manual warns. An inline map that goes through JSON keeps them.
+// An inline Config silently loses settings, as the manual warns. TestYAML_RoundTrip has one with a key of its own.
 func TestYAML_Inline(t *testing.T) {
 	t.Parallel()
-	text := []byte(`{key_prefix: "lock:", restart_guard: 10s, attempts: 0}`)
-	var direct struct {
+	var service struct {
 		Locks redlock.Config `yaml:",inline"`
 	}
-	require.NoError(t, yamlv3.Unmarshal(text, &direct))
-	require.Equal(t, "the inline Config", direct.Locks.String(), redlock.Config{}.String())
-
-	var loaded struct {
-		Locks map[string]any `yaml:",inline"`
-	}
-	require.NoError(t, yamlv3.Unmarshal(text, &loaded))
-	data, err := json.Marshal(loaded.Locks)
-	require.NoError(t, err)
-	var cfg redlock.Config
-	require.NoError(t, json.Unmarshal(data, &cfg))
-	want := redlock.Config{KeyPrefix: "lock:", RestartGuard: 10 * time.Second}
-	require.Equal(t, "the Config through JSON", cfg.String(), want.String())
+	require.NoError(t, yamlv3.Unmarshal([]byte(`{owner: me, key_prefix: "lock:", restart_guard: 10s}`), &service))
+	require.Equal(t, "the Config", service.Locks.String(), redlock.Config{Owner: "me"}.String())
 }
 
 // The error for an invalid file names the setting and contains no password. The Config is unchanged.
