@@ -3,7 +3,7 @@
 // holder uses the resource, and the first one tries to write.
 //
 // The examples for PostgreSQL also fence reads. The others cover only writes that depend on no read. To read, change
-// and write there, the read must store its token too, as readReport does.
+// and write there, the read must store its token too, as readReport does. On S3, it must rewrite the body for that.
 //
 // The tests start their own servers. On Debian, "make test-all" downloads Redis and
 // PostgreSQL if they are not installed. The S3 server is built from source.

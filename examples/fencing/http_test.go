@@ -13,6 +13,7 @@ import (
 )
 
 // reports is a service that others protect with their lock: they send its fencing token.
+// The text must not depend on a read; see readReport.
 type reports struct {
 	mu    sync.Mutex
 	text  string // guarded by mu, as is fence

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+// errLate means that the token is stale. The examples for SQL also return it for a row that does not exist.
 var errLate = errors.New("somebody else has had the lock since")
 
 const reportsSchema = `
@@ -16,7 +17,7 @@ CREATE TABLE reports (id text PRIMARY KEY, text text NOT NULL, fence bigint NOT 
 INSERT INTO reports VALUES ('june', 'title')`
 
 // readReport reads a row in order to change it. It also stores the fencing token, because an earlier holder could
-// otherwise still write after this read, and that update would be lost. The row must exist.
+// otherwise still write after this read, and that update would be lost.
 func readReport(ctx context.Context, db *pgx.Conn, id string, fence uint64) (text string, err error) {
 	row := db.QueryRow(ctx, "UPDATE reports SET fence = $2 WHERE id = $1 AND fence <= $2 RETURNING text", id, fence)
 	err = row.Scan(&text)
@@ -26,7 +27,7 @@ func readReport(ctx context.Context, db *pgx.Conn, id string, fence uint64) (tex
 	return text, err
 }
 
-// saveReport writes a row, unless a later holder has written it, or has read it with readReport. The row must exist.
+// saveReport writes a row, unless a later holder has written it, or has read it with readReport.
 func saveReport(ctx context.Context, db *pgx.Conn, id, text string, fence uint64) error {
 	done, err := db.Exec(ctx, "UPDATE reports SET text = $2, fence = $3 WHERE id = $1 AND fence <= $3", id, text, fence)
 	if err == nil && done.RowsAffected() == 0 {
@@ -60,8 +61,8 @@ CREATE TABLE jobs (name text PRIMARY KEY, fence bigint NOT NULL DEFAULT 0);
 CREATE TABLE balances (account text, amount int);
 INSERT INTO jobs VALUES ('import')`
 
-// inJob runs work in a transaction, unless a later holder of the job's lock has committed one. The row of the job,
-// which must exist, stands for all that work reads and writes, in any table.
+// inJob runs work in a transaction, unless a later holder of the job's lock has committed one. The row of the job
+// stands for all that work reads and writes, in any table.
 func inJob(ctx context.Context, db *pgx.Conn, job string, fence uint64, work func(pgx.Tx) error) error {
 	return pgx.BeginFunc(ctx, db, func(tx pgx.Tx) error {
 		// A paused holder would keep the row locked, and block its successor. This timeout ends its session instead.

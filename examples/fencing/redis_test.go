@@ -8,7 +8,7 @@ import (
 )
 
 // save writes a hash, unless a later holder has. Fences are whole numbers below 2^53,
-// which Lua's numbers hold exactly.
+// which Lua's numbers hold exactly. The text must not depend on a read; see readReport.
 var save = redis.NewScript(`
 if tonumber(redis.call('HGET', KEYS[1], 'fence') or 0) > tonumber(ARGV[2]) then
   return redis.error_reply('LATE somebody else has had the lock since')

@@ -19,6 +19,7 @@ func Example_sqlite() {
 		INSERT INTO reports (id) VALUES ('june')`); err != nil {
 		log.Fatal(err)
 	}
+	// The text must not depend on a read; see readReport.
 	save := func(text string, fence uint64) error {
 		done, err := db.Exec("UPDATE reports SET text = ?1, fence = ?2 WHERE id = 'june' AND fence <= ?2", text, int64(fence))
 		if err != nil {
