@@ -132,6 +132,13 @@ func (b *bed) writeRenewing(ttl time.Duration) {
 	b.write("config.json", fmt.Sprintf(`{"nodes": %q, "ttl": %q, "renew_interval": "100ms"}`, b.nodes, ttl))
 }
 
+// writePatient writes patient.json, for a command that must hear from every node. By default, it waits only 250 ms
+// for a slow minority.
+func (b *bed) writePatient() {
+	b.Helper()
+	b.write("patient.json", fmt.Sprintf(`{"nodes": %q, "node_timeout": "1m"}`, b.nodes))
+}
+
 // writeGuarded writes guard.yaml, which has a restart guard.
 func (b *bed) writeGuarded() {
 	b.Helper()

@@ -3,7 +3,6 @@
 package cli_test
 
 import (
-	"fmt"
 	"testing"
 )
 
@@ -25,7 +24,7 @@ func TestRun_Shared(t *testing.T) {
 	readers[0].send("\n")
 	readers[0].wait(0)
 	// By default, unlock leaves the key on a node that is 250 ms slower than the majority.
-	b.write("patient.json", fmt.Sprintf(`{"nodes": %q, "node_timeout": "1m"}`, b.nodes))
+	b.writePatient()
 	b.run("redlock unlock --config patient.json -y job", 0, "held by 1 reader")
 	b.requireKeys(0)
 	readers[1].send("\n")

@@ -4,6 +4,7 @@ package cli_test
 
 import (
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -36,9 +37,10 @@ func TestUnlock_Confirmation(t *testing.T) {
 }
 
 // shownToken returns the first prefix of a token that inspect prints for "job", without its dots.
-func (b *bed) shownToken() string {
+func (b *bed) shownToken(flags ...string) string {
 	b.Helper()
-	return regexp.MustCompile(`token (.+?)\.\.\.`).FindStringSubmatch(b.run("redlock inspect job", 0, "token "))[1]
+	out := b.run("redlock inspect job "+strings.Join(flags, " "), 0, "token ")
+	return regexp.MustCompile(`token (.+?)\.\.\.`).FindStringSubmatch(out)[1]
 }
 
 // With --token, unlock releases only the acquisition that inspect has shown, and spares its successor.
@@ -76,18 +78,20 @@ func TestUnlock_LongerToken(t *testing.T) {
 // With --token, unlock removes the keys of a free lock only if they are all of that acquisition.
 func TestUnlock_TokenOnMinority(t *testing.T) {
 	b := newBed(t, 3)
+	b.writePatient()
+	const unlock = "redlock unlock --config patient.json --yes job --token "
 	set := func(i int, token string) {
 		require.NoError(t, b.servers[i].Client.Set(t.Context(), "job", token, 0).Err())
 	}
 	set(0, "\x1b[2J-token")
-	shown := "'" + b.shownToken() + "'"
-	b.run("redlock unlock --yes job --token other", 0, "is free")
+	shown := "'" + b.shownToken("--config patient.json") + "'"
+	b.run(unlock+"other", 0, "is free")
 	b.requireKeys(1)
-	b.run("redlock unlock --yes job --token "+shown, 0, "released")
+	b.run(unlock+shown, 0, "released")
 	b.requireKeys(0)
 
 	set(0, "\x1b[2J-token")
 	set(1, "another token")
-	b.run("redlock unlock --yes job --token "+shown, 1, "no holder has a majority")
+	b.run(unlock+shown, 1, "no holder has a majority")
 	b.requireKeys(2)
 }
