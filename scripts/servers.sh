@@ -118,11 +118,14 @@ wrap() (
 	"$wrapper" --version
 )
 
-# unpack NAME RELEASE PACKAGE PROGRAM... creates .bin/servers/NAME unless it exists.
+# unpack NAME RELEASE PACKAGE PROGRAM... creates .bin/servers/NAME unless it has all those programs.
 # The directory appears only after all of its programs have run.
 unpack() {
 	local name=$1 release=$2 package=$3 program
 	shift 3
+	for program in "$@"; do
+		[ -e "$bin/servers/$name/bin/${program##*/}" ] || rm -rf "$bin/servers/$name"
+	done
 	[ ! -d "$bin/servers/$name" ] || return 0
 	command -v apt-get >/dev/null || fail "$name: downloading a server requires apt-get"
 	echo "$name: unpacking $package ($release release) into .bin/servers"
@@ -163,16 +166,13 @@ obtain_any() {
 obtain() {
 	case $1 in
 	redis) obtain_any ;;
-	redis-6.0) unpack "$1" bullseye redis-server usr/bin/redis-server ;;
-	redis-7.0) unpack "$1" bookworm redis-server usr/bin/redis-server ;;
-	redis-8.0) unpack "$1" trixie redis-server usr/bin/redis-server ;;
-	valkey-8.1) unpack "$1" trixie valkey-server usr/bin/valkey-server ;;
-	valkey-9) unpack "$1" forky valkey-server usr/bin/valkey-server ;;
+	redis-6.0) unpack "$1" bullseye redis-server usr/bin/redis-{server,cli} ;;
+	redis-7.0) unpack "$1" bookworm redis-server usr/bin/redis-{server,cli} ;;
+	redis-8.0) unpack "$1" trixie redis-server usr/bin/redis-{server,cli} ;;
+	valkey-8.1) unpack "$1" trixie valkey-server usr/bin/valkey-{server,cli} ;;
+	valkey-9) unpack "$1" forky valkey-server usr/bin/valkey-{server,cli} ;;
 	postgresql) unpack "$1" trixie postgresql-17 usr/lib/postgresql/17/bin/{initdb,postgres} ;;
-	prometheus)
-		[ -e "$bin/servers/$1/bin/promtool" ] || rm -rf "$bin/servers/prometheus" # unpack would keep it
-		unpack "$1" "$(any_release)" prometheus usr/bin/{prometheus,promtool}
-		;;
+	prometheus) unpack "$1" "$(any_release)" prometheus usr/bin/{prometheus,promtool} ;;
 	*) fail "unknown server $1" ;;
 	esac
 }

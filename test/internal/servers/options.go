@@ -42,6 +42,8 @@ type Options struct {
 	old       bool // it is Redis 6.0
 	sentinel  bool
 	masterTLS *TLS // of the masters that a Sentinel watches
+
+	files *Files // if set, they replace the generated configuration
 }
 
 // TLS is what a server shows to its clients and what it wants to see of theirs.
@@ -66,8 +68,11 @@ const (
 var notIn60 = regexp.MustCompile(
 	` &\*|(-client)\|\w+|(?m:^(?:enable-debug-command|loading-process-events|cluster-port).*\n)`)
 
-// write puts the configuration into dir and returns its path.
-func (o Options) write(dir string, port int) (string, error) {
+// write puts the configuration into dir and returns the arguments of the server.
+func (o Options) write(dir string, port int) (args []string, err error) {
+	if o.files != nil {
+		return o.files.Args, o.files.write(dir, o.Config)
+	}
 	lines := []string{
 		"bind " + loopback.Host,
 		"protected-mode no",
@@ -91,7 +96,7 @@ func (o Options) write(dir string, port int) (string, error) {
 	}
 	listen, err := o.listen(dir, port)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	lines = append(lines, listen...)
 	if slices.Contains(o.Config, "cluster-enabled yes") {
@@ -104,7 +109,11 @@ func (o Options) write(dir string, port int) (string, error) {
 		text = notIn60.ReplaceAllString(text, "$1")
 	}
 	path := filepath.Join(dir, "server.conf")
-	return path, os.WriteFile(path, []byte(text), 0o600)
+	args = []string{path}
+	if o.sentinel {
+		args = append(args, "--sentinel")
+	}
+	return args, os.WriteFile(path, []byte(text), 0o600)
 }
 
 func (o Options) persistence() []string {
@@ -154,6 +163,9 @@ func (p Pair) write(dir, certSetting, keySetting string) ([]string, error) {
 
 // admin is the user as whom the harness logs in.
 func (o Options) admin() (user, password string) {
+	if o.files != nil {
+		return o.files.User, o.Password
+	}
 	if len(o.Users) > 0 {
 		return adminUser, adminPassword
 	}

@@ -111,6 +111,10 @@ func startOnce(ctx context.Context, kind Kind, options Options, port int) (*Serv
 		return nil, err
 	}
 	s := &Server{Kind: kind, Port: port, Addr: loopback.Addr(port), options: options, dir: dir}
+	if files := options.files; files != nil {
+		s.Port = files.Port
+		s.Addr = net.JoinHostPort(files.Host, fmt.Sprint(files.Port))
+	}
 	if options.Socket {
 		s.Socket = socketPath(dir)
 	}
@@ -128,13 +132,9 @@ func startOnce(ctx context.Context, kind Kind, options Options, port int) (*Serv
 
 func (s *Server) run(ctx context.Context, launch launcher) (runner, error) {
 	s.options.old = s.Kind.Name == Redis60.Name
-	config, err := s.options.write(s.dir, s.Port)
+	args, err := s.options.write(s.dir, s.Port)
 	if err != nil {
 		return nil, err
-	}
-	args := []string{config}
-	if s.options.sentinel {
-		args = append(args, "--sentinel")
 	}
 	env := []string{"LC_ALL=C"} // Redis 8 and Valkey exit if the user's locale is not installed
 	if s.options.Clock {

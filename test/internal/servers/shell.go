@@ -149,7 +149,7 @@ func runInContainer(ctx context.Context, image string, command, env []string, di
 }
 
 func (r *shellRunner) start(context.Context) (err error) {
-	r.pid, err = r.shell.ask(fmt.Sprintf("%s >>'%s' 2>&1 & echo $!", r.command, logPath(r.dir)))
+	r.pid, err = r.shell.ask(fmt.Sprintf("(cd '%s' && exec %s) >>'%s' 2>&1 & echo $!", r.dir, r.command, logPath(r.dir)))
 	return err
 }
 

@@ -23,7 +23,7 @@ func All() []Kind { return []Kind{Redis60, Redis70, Redis80, Valkey81} }
 func Flavors() []Kind { return []Kind{Redis80, Valkey81} }
 
 func (k Kind) look() (launcher, error) {
-	image, noImage := k.lookImage()
+	image, noImage := k.Image()
 	if noImage == nil {
 		return containerLauncher(image, k.program), nil
 	}
@@ -39,7 +39,8 @@ const dockerPatience = 30 * time.Second
 
 var errNoContainers = errors.New("it is not run in containers")
 
-func (k Kind) lookImage() (string, error) {
+// Image returns the local image in which the kind runs, or why there is none.
+func (k Kind) Image() (string, error) {
 	switch {
 	case len(k.images) == 0:
 		return "", errNoContainers
