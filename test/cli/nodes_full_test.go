@@ -20,7 +20,7 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// procedures are the uses of "Changing the nodes" in docs/deployment.md.
+// procedures are the uses of "Changing the nodes" in docs/operations.md.
 var procedures = map[string]func(f *fleet){
 	"from one server to three": func(f *fleet) {
 		f.start(1)

@@ -351,11 +351,11 @@ func TestACL_NoScripts(t *testing.T) {
 	require.ErrorAs[*redlock.ConfigError](t, err)
 }
 
-// With the steps of "Changing a password" in docs/deployment.md, both passwords work during the rollout. A process
+// With the steps of "Changing a password" in docs/operations.md, both passwords work during the rollout. A process
 // that has kept the old one fails only when it reconnects.
 func TestACL_ChangePassword(t *testing.T) {
 	t.Parallel()
-	steps := passwordCommands(t, "ACL SETUSER ")
+	steps := passwordCommands(t, "ACL SETUSER locker ")
 	require.Equal(t, "commands in the steps", len(steps), 2)
 	server := servers.Start(t, servers.Default, servers.Options{})
 	require.NoError(t, runCommand(t, server, pages.Blocks(t, root, "acl")[0].Text).Err())
@@ -385,7 +385,7 @@ func TestACL_ChangePassword(t *testing.T) {
 func passwordCommands(t *testing.T, prefix string) []string {
 	t.Helper()
 	isOther := func(span string) bool { return !strings.HasPrefix(span, prefix) }
-	commands := slices.DeleteFunc(pages.Spans(section(t, "docs/deployment.md", "Changing a password").Prose()), isOther)
+	commands := slices.DeleteFunc(pages.Spans(section(t, "docs/operations.md", "Changing a password").Prose()), isOther)
 	if len(commands) == 0 {
 		t.Fatalf("the steps have no command %q", prefix)
 	}

@@ -33,26 +33,10 @@ func TestBlocks_YAML(t *testing.T) {
 	}
 }
 
-// Every supported server starts with each block of server settings, and applies it.
-func TestBlocks_ServerConfig(t *testing.T) {
-	t.Parallel()
-	for _, kind := range servers.All() {
-		t.Run(kind.Name, func(t *testing.T) {
-			t.Parallel()
-			for _, block := range pages.Blocks(t, root, "conf") {
-				server := servers.Start(t, kind, servers.Options{Config: strings.Split(block.Text, "\n")})
-				if err := checkSettings(t, server, block.Text); err != nil {
-					t.Errorf("%s:%d: %v", block.Page, block.Line, err)
-				}
-			}
-		})
-	}
-}
-
 // checkSettings returns an error for each line of a configuration file that is not in effect on the server.
-func checkSettings(t *testing.T, server *servers.Server, settings string) error {
+func checkSettings(t *testing.T, server *servers.Server, settings []string) error {
 	var errs []error
-	for line := range strings.SplitSeq(settings, "\n") {
+	for _, line := range settings {
 		name, want, _ := strings.Cut(line, " ")
 		got, err := server.Client.ConfigGet(t.Context(), name).Result()
 		if err != nil || got[name] != strings.Trim(want, `"`) {
@@ -172,7 +156,7 @@ func runShell(t *testing.T, line string) error {
 func TestBlocks_Languages(t *testing.T) {
 	t.Parallel()
 	const diagram = "text"
-	checked := []string{"acl", "conf", "go", "redis", "sentinel", "wire", "yaml", pages.Indented}
+	checked := []string{"acl", "go", "redis", "wire", "yaml", pages.Indented}
 	checkedOnPage := map[string][]string{ // by TestInstall in test/release, and by TestService_Session
 		"README.md":     {"sh"},
 		"docs/guide.md": {"sh", "console"},

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/recipes"
@@ -18,7 +16,7 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// With the configuration of "Redis Cluster" in docs/deployment.md, a running job survives the crash of its master,
+// With the configuration of examples/deploy/cluster, a running job survives the crash of its master,
 // and that shard grants new locks. With one replica for each shard, it neither renews nor grants one.
 //
 // Only one replica may stand for election, and the crash comes when it has the lock, so that neither a split vote nor
@@ -74,8 +72,7 @@ type advisedCluster struct {
 
 func startAdvisedCluster(t *testing.T, options servers.ClusterOptions) *advisedCluster {
 	t.Helper()
-	settings := section(t, "docs/deployment.md", "Server settings").Blocks()[0].Text
-	options.Member.Config = strings.Split(settings, "\n")
+	options.Member.Config = advisedSettings(t, "cluster")
 	c := &advisedCluster{Cluster: servers.StartCluster(t, servers.Default, options), t: t}
 	c.SetNodeTimeout(t, defaultNodeTimeout)
 	for _, second := range c.Replicas[len(c.Masters):] {
@@ -89,10 +86,9 @@ func startAdvisedCluster(t *testing.T, options servers.ClusterOptions) *advisedC
 }
 
 func (c *advisedCluster) newManager() *redlock.Manager {
-	var cfg redlock.Config
-	documented := section(c.t, "docs/deployment.md", "Redis Cluster").Blocks()[0].Text
-	require.NoError(c.t, yaml.Unmarshal([]byte(documented), &cfg))
-	cfg.Nodes[0].Cluster = c.Addrs()
+	cfg := decodeConfig(c.t, readFile(c.t, deployDir+"cluster/redlock.yaml"))
+	cfg.Nodes[0] = redlock.Node{Cluster: c.Addrs(), Replicas: cfg.Nodes[0].Replicas}
+	cfg.KeyPrefix = "" // the test has chosen the keys
 	m, err := redlock.New(cfg)
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { _ = m.Close(context.Background()) })

@@ -1,6 +1,7 @@
 // Package docs_test checks that the manual, README.md and docs/*.md, is true. It compiles and runs
 // the code blocks, follows the links, and tries what the guides claim about ACLs, YAML files and
-// other lock libraries. A test belongs here if an edit of a page can fix its failure.
+// other lock libraries. It also runs the deployments of examples/deploy. A test belongs here if an
+// edit of a page or of those files can fix its failure.
 //
 // To run one test, in test/:
 //

@@ -4,34 +4,13 @@ package docs_test
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v3"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
-
-// After the steps of "Changing a password" in docs/deployment.md, the advised set-up behind Sentinel resumes locking
-// when its master crashes. The old master returns as a replica.
-func TestPassword_Failover(t *testing.T) {
-	t.Parallel()
-	p := startPasswordChange(t)
-	p.addPassword()
-	p.updateReplication()
-	m := p.deploy()
-	p.removeOldPassword()
-
-	old := p.group.Master(t)
-	old.Kill(t)
-	p.group.AwaitFailover(t, old)
-	require.Eventually(t, func() error { return m.Do(t.Context(), "job", noWork) })
-	old.Restart(t)
-	awaitReply(t, old, "INFO replication", "master_link_status:up")
-}
 
 // If the replicas and the Sentinels keep the old password, locking works until the master crashes. The remaining
 // replica then cannot log in to the new master, which therefore grants no lock.
@@ -43,7 +22,8 @@ func TestPassword_WithoutReplication(t *testing.T) {
 	p.removeOldPassword()
 	require.Eventually(t, func() error { return m.Do(t.Context(), "job", noWork) })
 
-	p.group.Master(t).Kill(t)
+	old := p.group.Master(t)
+	old.Kill(t)
 	p.group.Failover(t) // on their own, the Sentinels could lose their last connections first
 	require.Eventually(t, func() error {
 		err := m.Do(t.Context(), "job", noWork)
@@ -55,6 +35,9 @@ func TestPassword_WithoutReplication(t *testing.T) {
 		}
 		return nil
 	})
+
+	old.Restart(t) // the new requirepass has been saved
+	require.ErrorContains(t, runCommand(t, old, "AUTH secret").Err(), "WRONGPASS")
 }
 
 func noWork(context.Context, *redlock.Lock) error { return nil }
@@ -78,11 +61,8 @@ func startPasswordChange(t *testing.T) *passwordChange {
 
 // connect returns a manager with the advised configuration.
 func (p *passwordChange) connect(password string) *redlock.Manager {
-	advised := section(p.t, "docs/deployment.md", "Sentinel and failover").Blocks()[1].Text
-	address := ":" + password + "@" + strings.Join(p.Addrs(), ",")
-	var cfg redlock.Config
-	require.NoError(p.t, yaml.Unmarshal([]byte(strings.Replace(advised, "10.0.0.1,10.0.0.2,10.0.0.3", address, 1)), &cfg))
-	require.Equal(p.t, "the Sentinels are the test's", slices.Equal(cfg.Nodes[0].Sentinels, p.Addrs()), true)
+	cfg := decodeConfig(p.t, readFile(p.t, deployDir+"sentinel/redlock.yaml"))
+	cfg.Nodes[0] = redlock.Node{Sentinels: p.Addrs(), Master: "locks", Password: password, Replicas: cfg.Nodes[0].Replicas}
 	m, err := redlock.New(cfg)
 	require.NoError(p.t, err)
 	p.t.Cleanup(func() { _ = m.Close(context.Background()) })
@@ -98,21 +78,14 @@ func (p *passwordChange) onServers(command string) {
 }
 
 func (p *passwordChange) addPassword() {
-	p.onServers(strings.Replace(passwordCommands(p.t, "ACL SETUSER ")[0], "locker", "default", 1))
+	p.onServers(passwordCommands(p.t, "ACL SETUSER default ")[0])
 	for _, s := range p.group.Servers {
-		s.UsePassword("new-secret")
-	}
-}
-
-func (p *passwordChange) updateReplication() {
-	p.onServers(passwordCommands(p.t, "CONFIG SET masterauth ")[0])
-	for _, sentinel := range p.Servers {
-		require.NoError(p.t, runCommand(p.t, sentinel, passwordCommands(p.t, "SENTINEL SET ")[0]).Err())
+		s.UsePassword("new-admin-secret")
 	}
 }
 
 func (p *passwordChange) deploy() *redlock.Manager {
-	m := p.connect("new-secret")
+	m := p.connect("new-admin-secret")
 	require.Eventually(p.t, func() error { return m.Do(p.t.Context(), "job", noWork) })
 	return m
 }

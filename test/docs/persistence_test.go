@@ -18,11 +18,11 @@ const savedKeys = 100
 // oldSettings differ from each of the advised ones.
 var oldSettings = []string{"appendfsync everysec", "save 3600 1", "maxmemory-policy volatile-lru", "timeout 300"}
 
-// The steps of "A server that is in use" in docs/deployment.md apply the advised settings without a restart. The
+// The steps of "A server that is in use" in docs/operations.md apply the advised settings without a restart. The
 // server then keeps both its data and the settings through one.
 func TestPersistence_ExistingData(t *testing.T) {
 	t.Parallel()
-	steps := section(t, "docs/deployment.md", "A server that is in use")
+	steps := section(t, "docs/operations.md", "A server that is in use")
 	blocks := steps.Blocks()
 	require.Equal(t, "blocks in the section", len(blocks), 2)
 	commands := strings.Split(blocks[0].Text, "\n")
@@ -47,10 +47,10 @@ func TestPersistence_ExistingData(t *testing.T) {
 			for line := range strings.Lines(blocks[1].Text) {
 				require.NoError(t, runCommand(t, server, line).Err())
 			}
-			require.NoError(t, checkSettings(t, server, advisedSettings(t)))
+			require.NoError(t, checkSettings(t, server, advisedSettings(t, "quorum")))
 			require.NoError(t, server.Client.Set(t.Context(), "after the snapshot", 1, 0).Err())
 			require.Equal(t, "keys after a restart", restart(t, server), savedKeys+1)
-			require.NoError(t, checkSettings(t, server, advisedSettings(t)))
+			require.NoError(t, checkSettings(t, server, advisedSettings(t, "quorum")))
 		})
 	}
 }
@@ -60,7 +60,7 @@ func TestPersistence_FileAlone(t *testing.T) {
 	t.Parallel()
 	server := startWithSnapshot(t, servers.Redis70)
 	require.Equal(t, "keys after a plain restart", restart(t, server), savedKeys)
-	addToFile(t, server, advisedSettings(t))
+	addToFile(t, server, advisedSettings(t, "quorum"))
 	require.Equal(t, "keys after the settings alone", restart(t, server), 0)
 }
 
@@ -68,15 +68,10 @@ func TestPersistence_FileAlone(t *testing.T) {
 func TestPersistence_FileRewritten(t *testing.T) {
 	t.Parallel()
 	server := startWithSnapshot(t, servers.Redis70)
-	addToFile(t, server, advisedSettings(t))
+	addToFile(t, server, advisedSettings(t, "quorum"))
 	require.NoError(t, server.Client.ConfigRewrite(t.Context()).Err())
 	server.Restart(t)
-	require.NoError(t, checkSettings(t, server, strings.Join(oldSettings, "\n")))
-}
-
-func advisedSettings(t *testing.T) string {
-	t.Helper()
-	return section(t, "docs/deployment.md", "Server settings").Blocks()[0].Text
+	require.NoError(t, checkSettings(t, server, oldSettings))
 }
 
 func startWithSnapshot(t *testing.T, kind servers.Kind) *servers.Server {
@@ -90,12 +85,12 @@ func startWithSnapshot(t *testing.T, kind servers.Kind) *servers.Server {
 }
 
 // addToFile appends settings to the server's configuration file.
-func addToFile(t *testing.T, server *servers.Server, settings string) {
+func addToFile(t *testing.T, server *servers.Server, settings []string) {
 	t.Helper()
 	file := filepath.Join(server.Client.ConfigGet(t.Context(), "dir").Val()["dir"], "server.conf")
 	old, err := os.ReadFile(file)
 	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(file, append(old, settings+"\n"...), 0o600))
+	require.NoError(t, os.WriteFile(file, append(old, strings.Join(settings, "\n")+"\n"...), 0o600))
 }
 
 // restart restarts the server, and returns the number of its keys.

@@ -13,12 +13,12 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// With the wait of "Restarting the servers" in docs/deployment.md, a rolling restart without data fails no call and
+// With the wait of "Restarting the servers" in docs/operations.md, a rolling restart without data fails no call and
 // loses no lock. With one that is shorter than the restart guard, locking stops.
 func TestRestart_Wait(t *testing.T) {
 	t.Parallel()
 	const guard = 10 * time.Second
-	advice := section(t, "docs/deployment.md", "Restarting the servers").Text
+	advice := section(t, "docs/operations.md", "Restarting the servers").Text
 	require.Equal(t, "the advice is as tested", strings.Contains(advice, "wait 10 seconds, plus the restart guard"), true)
 	for wait, works := range map[time.Duration]bool{10*time.Second + guard: true, 4 * time.Second: false} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,15 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// With the configuration of "Sentinel and failover" in docs/deployment.md, a waiter takes over after the holder's
+// With the configuration of examples/deploy/sentinel, a waiter takes over after the holder's
 // lock has ended. With either of its two settings alone, one of the failures gives two holders.
 //
 // The test runs alone, because the holder has the documented TTL.
@@ -68,17 +66,14 @@ type application struct {
 
 func startSentinelHosts(t *testing.T, change func(*redlock.Config)) *sentinelHosts {
 	t.Helper()
-	blocks := section(t, "docs/deployment.md", "Sentinel and failover").Blocks()
-	monitor, settings, _ := strings.Cut(blocks[0].Text, "\n")
-	require.Equal(t, "the line that the test bed writes itself", monitor, "sentinel monitor locks 10.0.0.1 6379 2")
+	timeouts := shippedLines(t, "sentinel/sentinel.conf", "sentinel down-after-milliseconds|sentinel failover-timeout")
 	users := []string{"locker on >secret ~* &* +@all"}
 	h := &sentinelHosts{t: t, Sentinels: servers.StartSentinels(t, servers.Default, servers.SentinelOptions{
-		Masters: []string{"locks"}, Hosts: true, Config: strings.Split(settings, "\n"),
+		Masters: []string{"locks"}, Hosts: true, Config: timeouts,
 		Users: users, Master: servers.Options{Users: users},
 	})}
 
-	var cfg redlock.Config
-	require.NoError(t, yaml.Unmarshal([]byte(blocks[1].Text), &cfg))
+	cfg := decodeConfig(t, readFile(t, deployDir+"sentinel/redlock.yaml"))
 	change(&cfg)
 	h.holder = h.startApplication(cfg)
 	h.waiter = h.startApplication(cfg)
@@ -158,7 +153,7 @@ func (h *sentinelHosts) promoteLaggingReplica() *redlock.Lock {
 	}
 	h.Block(t, 2, 0)
 	lock := h.hold()
-	require.Equal(t, "keys on the lagging replica", lagging.Client.Exists(t.Context(), "job").Val(), 0)
+	require.Equal(t, "keys on the lagging replica", lagging.Client.Exists(t.Context(), "lock:job").Val(), 0)
 	h.holder.cutFrom(2) // or it would find out about the loss
 	master.Kill(t)
 	group.Failover(t)

@@ -190,7 +190,7 @@ func (s server) rewriteUnfinished() bool {
 
 func (s server) persistence(cfg redlock.Config) verdict {
 	const await = "wait until the rewrite has succeeded, or a restart can empty the server " +
-		`(see "A server that is in use" in docs/deployment.md)`
+		`(see "A server that is in use" in docs/operations.md)`
 	const checkDisk = "check the server's disk and log"
 	fix := "set appendfsync always " + applySetting
 	if s.info["aof_enabled"] == "0" {

@@ -77,7 +77,7 @@ func (n *node) checkGuard(ctx context.Context, cfg redlock.Config) {
 	case n.masters[0].clustered():
 		n.permissions = verdict{Failed, detail, "remove restart_guard, and set the node's replicas"}
 	case strings.Contains(detail, "the TTL exceeds"):
-		n.permissions = verdict{Failed, detail, `follow "Raising the guard" in docs/deployment.md`}
+		n.permissions = verdict{Failed, detail, `follow "Raising the guard" in docs/operations.md`}
 	default:
 		n.permissions = failure(err, "grant +eval +info ~redlock:{fence} +hget +hmget +hset +time")
 	}
