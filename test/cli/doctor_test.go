@@ -275,6 +275,50 @@ func TestDoctor_SentinelTLS(t *testing.T) {
 	b.doctor(1, counts{"encryption warning": 0})
 }
 
+// Doctor asks each Sentinel whether it can fail over, with the Sentinels' own TLS and login. A denial is no finding.
+func TestDoctor_Failover(t *testing.T) {
+	b := newBed(t, 0)
+	ca := servers.NewCA(t)
+	secure := &servers.TLS{CA: ca, Cert: ca.WrongName(t), ClientCert: true}
+	s := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{
+		TLS: secure, Users: []string{"asker on >" + password + " &* +@all"}, Master: servers.Options{TLS: secure},
+	})
+	cert, key := ca.Client(t).Files(t)
+	b.nodes = "rediss+sentinel://" + strings.Join(s.Addrs(), ",") + "/leader?tls_server_name=elsewhere.invalid" +
+		"&ssl_ca_certs=" + ca.File(t) + "&ssl_certfile=" + cert + "&ssl_keyfile=" + key +
+		"&sentinel_username=asker&sentinel_password=" + password
+	b.doctor(0, counts{"failover warning": 0})
+
+	last := s.Servers[2]
+	require.NoError(t, last.Client.Do(t.Context(), "SENTINEL", "SET", "leader", "quorum", 3).Err())
+	b.doctor(0, counts{"failover warning": 0})
+	require.NoError(t, last.Client.Do(t.Context(), "SENTINEL", "SET", "leader", "quorum", 4).Err())
+	b.run("redlock doctor", 0, last.Addr+" cannot fail over", "quorum is 4", "only 3", "fix: ")
+
+	require.NoError(t, last.Client.ACLSetUser(t.Context(), "asker", "-sentinel|master").Err())
+	b.doctor(0, counts{"failover warning": 0, "failover unknown": 0})
+}
+
+// Doctor warns if a node relies on its append-only file, and "default" is known not to be allowed a lock's key.
+func TestDoctor_DefaultPermissions(t *testing.T) {
+	b := newBed(t, 0)
+	s := b.add(servers.Options{Durable: true, Users: []string{"locker on >" + password + " ~* &* +@all -config"}})
+	b.nodes = "redis://locker:" + password + "@" + s.Addr
+	b.run("redlock doctor", 0, "warning  persistence", `fix: only while "default" is off`, "~* &* +@all", "restart_guard")
+
+	b.writeGuarded()
+	b.admit()
+	b.doctor(0, counts{"persistence ok": 1}, "--config guard.yaml")
+
+	require.NoError(t, s.Client.ACLSetUser(t.Context(), "default", "~lock:*", "+@all").Err())
+	b.write("prefix.yaml", `key_prefix: "lock:"`)
+	b.doctor(0, counts{"persistence unknown": 1}, "--config prefix.yaml")
+	b.doctor(0, counts{"persistence warning": 1})
+
+	require.NoError(t, s.Client.ACLSetUser(t.Context(), "locker", "+config", "-acl").Err())
+	b.doctor(0, counts{"persistence ok": 1})
+}
+
 // promptReplicas are persistent servers whose replicas acknowledge writes as soon as they are online.
 var promptReplicas = servers.Options{Durable: true, Config: []string{"repl-diskless-sync no"}}
 

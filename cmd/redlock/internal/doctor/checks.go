@@ -188,6 +188,10 @@ func (s server) rewriteUnfinished() bool {
 	return s.info["aof_enabled"] == "1" && (pending || s.info["aof_last_bgrewrite_status"] == "err")
 }
 
+// grantDefault starts with its condition, because the grant would otherwise open the server to everyone.
+const grantDefault = `only while "default" is off or has a password that only administrators know, ` +
+	"give it ~* &* +@all, here and on any replicas, and save that " + `(see "Server settings" in docs/deployment.md)`
+
 func (s server) persistence(cfg redlock.Config) verdict {
 	const await = "wait until the rewrite has succeeded, or a restart can empty the server " +
 		`(see "A server that is in use" in docs/operations.md)`
@@ -196,8 +200,9 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	if s.info["aof_enabled"] == "0" {
 		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
 	}
+	var orGuard string
 	if !s.clustered() {
-		fix += "; alternatively, set restart_guard in every client"
+		orGuard = "; alternatively, set restart_guard in every client"
 	}
 	switch {
 	case s.rewriteUnfinished() && s.info["aof_last_bgrewrite_status"] == "err":
@@ -212,11 +217,14 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	case s.info["aof_enabled"] == "":
 		return notReported("aof_enabled")
 	case s.info["aof_enabled"] == "0":
-		return verdict{Warning, "a restart can lose held locks (appendonly no)", fix}
+		return verdict{Warning, "a restart can lose held locks (appendonly no)", fix + orGuard}
+	case s.defaultRefused:
+		const detail = `a restart can lose held locks, because the user "default" may not write them`
+		return verdict{Warning, detail, grantDefault + orGuard}
 	case s.appendfsync == "":
 		return verdict{Unknown, "appendonly is on, but CONFIG GET is denied", "verify that appendfsync is always"}
 	case s.appendfsync != "always":
-		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix}
+		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix + orGuard}
 	}
 	return ok("appendfsync always")
 }

@@ -27,11 +27,11 @@ func withNode(ctx context.Context, cfg redlock.Config, n redlock.Node, f func(*r
 
 // observeMasters observes the servers that store the locks of m, whose only node is n. For those that
 // it cannot find, it returns one server with the error.
-func observeMasters(ctx context.Context, m *redlock.Manager, n redlock.Node) []server {
+func observeMasters(ctx context.Context, m *redlock.Manager, cfg redlock.Config, n redlock.Node) []server {
 	var mu sync.Mutex
 	var masters []server // guarded by mu
 	err := m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
-		s := observe(ctx, n, client)
+		s := observe(ctx, cfg, n, client)
 		mu.Lock()
 		defer mu.Unlock()
 		masters = append(masters, s)

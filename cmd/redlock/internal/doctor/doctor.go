@@ -16,6 +16,7 @@ type node struct {
 	masters     []server // one, or one per shard
 	permissions verdict  // zero if a master is unreachable or has the wrong role
 	quarantine  verdict  // zero unless the restart guard keeps the node from voting
+	failover    verdict  // zero unless a Sentinel cannot fail over
 }
 
 // Examine checks each node of cfg, and then the quorum through m, which has that configuration.
@@ -43,6 +44,9 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 		if v := sentinels(n.config, len(nodes) == 1); v != (verdict{}) {
 			all.add(name, "", "sentinels", v)
 		}
+		if n.failover != (verdict{}) {
+			all.add(name, "", "failover", n.failover)
+		}
 		if v := encryption(n.config); v != (verdict{}) {
 			all.add(name, "", "encryption", v)
 		}
@@ -65,7 +69,7 @@ func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) n
 	unguarded := cfg
 	unguarded.RestartGuard = 0 // a quarantine would hide the results
 	err := withNode(ctx, unguarded, config, func(m *redlock.Manager) error {
-		n.masters = observeMasters(ctx, m, config)
+		n.masters = observeMasters(ctx, m, cfg, config)
 		if n.usable() {
 			n.permissions = checkPermissions(ctx, m, cfg, n)
 		}
@@ -76,6 +80,7 @@ func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) n
 	}
 	if master := &n.masters[0]; master.err == nil {
 		master.sentinelErr = checkSentinels(ctx, config, master.address)
+		n.failover = checkFailover(ctx, config)
 	}
 	if cfg.RestartGuard > 0 && n.usable() && n.permissions.status != Failed {
 		n.checkGuard(ctx, cfg)

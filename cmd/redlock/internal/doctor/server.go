@@ -27,9 +27,12 @@ type server struct {
 	roundTrip   time.Duration     // the median
 	info        map[string]string // empty if INFO is denied
 	appendfsync string            // empty if CONFIG is denied
+
+	// Some servers check a script's writes against the permissions of "default" when they load the append-only file.
+	defaultRefused bool // the node relies on that file, and "default" is known to lack the permissions
 }
 
-func observe(ctx context.Context, n redlock.Node, client redis.UniversalClient) server {
+func observe(ctx context.Context, cfg redlock.Config, n redlock.Node, client redis.UniversalClient) server {
 	s := server{address: addressOf(client), info: make(map[string]string)}
 	s.roundTrip, s.err = measure(ctx, client, timeout(n))
 	if s.err != nil {
@@ -41,6 +44,10 @@ func observe(ctx context.Context, n redlock.Node, client redis.UniversalClient) 
 		}
 	}
 	s.appendfsync = client.ConfigGet(ctx, "appendfsync").Val()["appendfsync"]
+	if s.info["aof_enabled"] == "1" && cfg.RestartGuard == 0 {
+		reply, err := client.ACLDryRun(ctx, "default", "SET", cfg.KeyPrefix+probeName(), "x").Result()
+		s.defaultRefused = err == nil && reply != "OK" // a refusal is a string, and not an error
+	}
 	return s
 }
 
