@@ -13,5 +13,6 @@ nodes:
 # users.acl allows only this prefix. To change it, replace "lock:*" at the end of the three key patterns there.
 key_prefix: "lock:"
 
-# A renewed lock survives a failover if its TTL is more than twice as long. A failover takes about 20 seconds.
+# A failover takes about 20 seconds, and a renewed lock survives it with a TTL of more than twice that.
+# A cluster does not support restart_guard.
 ttl: 60s
