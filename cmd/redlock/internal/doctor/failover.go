@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -37,7 +38,7 @@ func failover(sentinel string, master map[string]string) verdict {
 	var cause string
 	switch {
 	case slices.ContainsFunc(strings.Split(master["flags"], ","), isDown):
-		cause = "it has the flags " + master["flags"] + " for a master that works"
+		cause = "it has the flags " + master["flags"] + " for " + net.JoinHostPort(master["ip"], master["port"])
 	case othersErr == nil && others+1 < quorum:
 		cause = fmt.Sprintf("its quorum is %d Sentinels, but it knows only %d, including itself", quorum, others+1)
 	default:
