@@ -191,7 +191,8 @@ func (d *deployment) checkSentinel(s *servers.Server) error {
 		var flags []string
 		reply := runCommand(d.t, s, command).String()
 		for _, match := range regexp.MustCompile(` flags (\S+)`).FindAllStringSubmatch(reply, -1) {
-			flags = append(flags, match[1])
+			// Valkey 9 still shows how a peer has voted on the previous master.
+			flags = append(flags, strings.TrimSuffix(match[1], ",master_down"))
 		}
 		if strings.Join(flags, " ") != want {
 			return fmt.Errorf("%s on %s has the flags %q, want %s", command, s.Addr, flags, want)
@@ -234,10 +235,10 @@ func (d *deployment) administer(command string) {
 	}
 }
 
-// requireRefused requires that no server accepts a login. An empty password stands for none.
+// requireRefused requires that no server or Sentinel accepts a login. An empty password stands for none.
 func (d *deployment) requireRefused(user, password string) {
 	d.t.Helper()
-	for _, s := range d.servers {
+	for _, s := range slices.Concat(d.servers, d.sentinels) {
 		client := redis.NewClient(&redis.Options{Addr: s.Addr, Username: user, Password: password})
 		defer client.Close()
 		if err := client.Ping(d.t.Context()).Err(); !redis.IsAuthError(err) {

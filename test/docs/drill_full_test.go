@@ -151,6 +151,7 @@ func (d *drill) awaitLocking() {
 func (d *drill) crashMaster() {
 	d.t.Helper()
 	held := d.hold()
+	d.awaitHealthy() // both replicas have the locks then; a cluster promises nothing if it elects one without them
 	master := d.masterOf(drillTag)
 	master.Kill(d.t)
 	d.awaitLocking()
