@@ -13,7 +13,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
-	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -69,17 +68,6 @@ func runCommand(t *testing.T, server *servers.Server, line string) *redis.Cmd {
 		args = append(args, arg)
 	}
 	return server.Client.Do(t.Context(), args...)
-}
-
-// awaitReply repeats a command until its reply contains want.
-func awaitReply(t *testing.T, server *servers.Server, command, want string) {
-	t.Helper()
-	require.Eventually(t, func() error {
-		if reply, err := runCommand(t, server, command).Text(); !strings.Contains(reply, want) {
-			return fmt.Errorf("%s = %q, %v; want %s", command, reply, err, want)
-		}
-		return nil
-	})
 }
 
 // Every shell command in an indented block works, and so does every go or make command in the text.

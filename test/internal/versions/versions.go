@@ -37,7 +37,7 @@ const (
 	WithTLSChecks    = "8cb2f7bbe218fb8ea23ce4f71eedce65a0f4371c" // an address that would expose its password is refused
 	WithAlerts       = "424915e45ef9dd1b55d4c6cc66c6ca40cfe998e0" // rejections are reported, and an expiry names its cause
 	WithQuorumRule   = "7c822229054abd779968f422d20c91d61074233d" // only a failed majority counts as a quorum failure
-	WithShortErrors  = "0d2a0f1e26856fca8ff0fd731f58a06b604dec26" // the error of a large group shows only its first failures
+	WithShortErrors  = "0d2a0f1e26856fca8ff0fd731f58a06b604dec26" // a group's error shows only its first failures
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
