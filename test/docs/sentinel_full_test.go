@@ -66,6 +66,8 @@ type application struct {
 
 func startSentinelHosts(t *testing.T, change func(*redlock.Config)) *sentinelHosts {
 	t.Helper()
+	monitor := shippedLines(t, "sentinel/sentinel.conf", "sentinel monitor")[0]
+	require.Equal(t, "the line that the test bed writes itself", monitor, "sentinel monitor locks 10.0.0.1 6379 2")
 	timeouts := shippedLines(t, "sentinel/sentinel.conf", "sentinel down-after-milliseconds|sentinel failover-timeout")
 	users := []string{"locker on >secret ~* &* +@all"}
 	h := &sentinelHosts{t: t, Sentinels: servers.StartSentinels(t, servers.Default, servers.SentinelOptions{
