@@ -41,24 +41,14 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 			all.add(name, s.address, "persistence", s.persistence(cfg))
 			all.add(name, s.address, "round trip", s.latency(cfg))
 		}
-		if v := sentinels(n.config, len(nodes) == 1); v != (verdict{}) {
-			all.add(name, "", "sentinels", v)
+		all.add(name, "", "sentinels", sentinels(n.config, len(nodes) == 1))
+		all.add(name, "", "failover", n.failover)
+		all.add(name, "", "encryption", encryption(n.config))
+		if len(nodes) == 1 {
+			all.add(name, "", "replicas", n.replicas())
 		}
-		if n.failover != (verdict{}) {
-			all.add(name, "", "failover", n.failover)
-		}
-		if v := encryption(n.config); v != (verdict{}) {
-			all.add(name, "", "encryption", v)
-		}
-		if v := n.replicas(); v != (verdict{}) && len(nodes) == 1 {
-			all.add(name, "", "replicas", v)
-		}
-		if n.permissions != (verdict{}) {
-			all.add(name, "", "permissions", n.permissions)
-		}
-		if n.quarantine != (verdict{}) {
-			all.add(name, "", "quarantine", n.quarantine)
-		}
+		all.add(name, "", "permissions", n.permissions)
+		all.add(name, "", "quarantine", n.quarantine)
 	}
 	all.add("all nodes", "", "quorum", checkQuorum(ctx, m, len(nodes)))
 	return all

@@ -36,7 +36,7 @@ func (all Findings) Count(status Status) (n int) {
 	return n
 }
 
-// A verdict is a finding without its subject.
+// A verdict is a finding without its subject. The zero verdict means that there is nothing to report.
 type verdict struct {
 	status      Status
 	detail, fix string
@@ -45,6 +45,9 @@ type verdict struct {
 func ok(detail string) verdict { return verdict{status: OK, detail: detail} }
 
 func (all *Findings) add(node, server, check string, v verdict) {
+	if v == (verdict{}) {
+		return
+	}
 	detail := strings.TrimPrefix(v.detail, "redlock: ")
 	detail, _, _ = strings.Cut(detail, ", with args") // a server that does not know AUTH repeats the password
 	*all = append(*all, Finding{Node: node, Server: server, Check: check, Status: v.status, Detail: detail, Fix: v.fix})
