@@ -10,7 +10,6 @@ package cli_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/internal/command"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -48,11 +48,8 @@ func buildAndRun(m *testing.M) int {
 	}
 	defer os.RemoveAll(binDir)
 	cleanUpOnInterrupt()
-	// Without debug information, linking takes half the time.
-	build := exec.Command("go", "-C", "../../cmd/redlock", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binDir)
-	build.Env = append(os.Environ(), "GOWORK=auto") // its go.work replaces the pinned library with the checkout
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Printf("%v\n%s", err, out)
+	if err := command.Build("../..", binDir); err != nil {
+		fmt.Println(err)
 		return 1
 	}
 	return m.Run()

@@ -13,19 +13,16 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/test/internal/command"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
 // buildCommand returns the path of the redlock command.
 func buildCommand(t *testing.T) string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "redlock")
-	build := exec.Command("go", "-C", root+"/cmd/redlock", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program)
-	build.Env = append(os.Environ(), "GOWORK=auto") // its go.work replaces the pinned library with the checkout
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return program
+	dir := t.TempDir()
+	require.NoError(t, command.Build(root, dir))
+	return filepath.Join(dir, "redlock")
 }
 
 // runDoctor runs the words of a redlock doctor command in dir, and returns a line for each warning and failure.
@@ -61,7 +58,7 @@ func (d *deployment) doctor(program string) string {
 // changelog cures both, and does not open the servers.
 func TestDoctor_DefaultUser(t *testing.T) {
 	t.Parallel()
-	command := buildCommand(t)
+	program := buildCommand(t)
 	var grant string
 	for _, span := range pages.Spans(section(t, "CHANGELOG.md", `Persistence and the user "default"`).Text) {
 		if strings.HasPrefix(span, "ACL SETUSER ") {
@@ -75,13 +72,13 @@ func TestDoctor_DefaultUser(t *testing.T) {
 			d.admin = "admin"
 			d.edit("users.acl", "user default", "user default "+rules+"\nuser admin")
 			d.start()
-			problems := d.doctor(command)
+			problems := d.doctor(program)
 			require.Equal(t, "warnings in "+problems, strings.Count(problems, "persistence warning: a restart can"), 3)
 			require.ErrorIs(t, d.crashAll(), errTwoHolders)
 
 			d.administer(grant)
 			require.NoError(t, d.crashAll())
-			problems = d.doctor(command)
+			problems = d.doctor(program)
 			require.Equal(t, "warnings in "+problems, strings.Count(problems, "persistence"), 0)
 			d.requireRefused("", "")
 		})
@@ -91,7 +88,7 @@ func TestDoctor_DefaultUser(t *testing.T) {
 // Doctor warns of the Sentinels' logins with which locking works, but a failover does not.
 func TestDoctor_SentinelLogin(t *testing.T) {
 	t.Parallel()
-	command := buildCommand(t)
+	program := buildCommand(t)
 	const login = "sentinel auth-pass locks " + adminPassword
 	startWith := func(file, old, replacement string) func(*deployment) {
 		return func(d *deployment) {
@@ -112,7 +109,7 @@ func TestDoctor_SentinelLogin(t *testing.T) {
 			setUp(d)
 			m := d.connect()
 			d.await(func() error { return m.Do(t.Context(), "job", noWork) }) // the quarantine outlasts a Sentinel's start
-			problems := d.doctor(command)
+			problems := d.doctor(program)
 			require.Equal(t, "warnings in "+problems, strings.Count(problems, "failover warning"), 1)
 		})
 	}
