@@ -25,7 +25,7 @@ import (
 var frequentRenewal = redlock.Config{TTL: require.Deadline, RenewInterval: time.Second}
 
 // Calls and renewals succeed while the 30 goroutines that the manual allows compute on one CPU. Most kinds of node
-// also tolerate 150, beside which a reply waits longer for its turn than a manager waits for a silent server.
+// also tolerate 100 or 150, beside which a reply waits longer for its turn than a manager waits for a silent server.
 func TestBusyCPU_HealthyServers(t *testing.T) {
 	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {
 		kinds := addrs.kinds(t, new(lossyNetwork))
@@ -33,6 +33,10 @@ func TestBusyCPU_HealthyServers(t *testing.T) {
 		t.Run("failover client and cluster", func(t *testing.T) {
 			workWhileComputing(t, nodesByKind{failoverClient: kinds[failoverClient], clusterNode: kinds[clusterNode]}, 30)
 		})
+		// Beside 150, a turn of the scheduler takes three seconds. Two turns exceed the client's own timeouts, and a
+		// renewal for which its pool has to connect can take eight.
+		t.Run("client", func(t *testing.T) { workWhileComputing(t, nodesByKind{plainClient: kinds[plainClient]}, 100) })
+		delete(kinds, plainClient)
 		delete(kinds, failoverClient)
 		delete(kinds, clusterNode)
 		t.Run("other kinds", func(t *testing.T) { workWhileComputing(t, kinds, 150) })
@@ -140,6 +144,7 @@ type holder struct {
 type nodesByKind map[string][]redlock.Node
 
 const (
+	plainClient    = "client"
 	failoverClient = "failover client"
 	clusterNode    = "cluster"
 )
@@ -155,7 +160,7 @@ func (a busyAddrs) kinds(t *testing.T, network *lossyNetwork) nodesByKind {
 		"quorum":       quorum,
 		"sentinel":     {{Sentinels: a.Sentinels, Master: sentinelMaster, Dialer: network.dial}},
 		clusterNode:    {{Cluster: a.Cluster, Dialer: network.dial}},
-		"client":       {borrow(t, redis.NewClient(&redis.Options{Addr: a.Plain[0], Dialer: network.dial}))},
+		plainClient:    {borrow(t, redis.NewClient(&redis.Options{Addr: a.Plain[0], Dialer: network.dial}))},
 		failoverClient: {borrow(t, redis.NewFailoverClient(failover))},
 	}
 }
