@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/redlock-go/redlock v0.0.0-20270102003355-d70305e0e452
+	github.com/redlock-go/redlock v0.0.0-20270102024016-df8d3c02dda7
 	golang.org/x/sync v0.24.0
 )
 
