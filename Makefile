@@ -62,7 +62,7 @@ test_modules = status=0; \
 	exit $$status
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
-.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis simulate servers redis ubuntu postgresql prometheus lint tidy pin release published vuln fuzz fuzz-once controls cross clean
+.PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis stress simulate servers redis ubuntu postgresql prometheus lint tidy pin release published vuln fuzz fuzz-once controls cross clean
 .PHONY: bench bench-throughput bench-matrix bench-contention bench-shared bench-renewal bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
@@ -130,6 +130,13 @@ newest-redis: counts servers
 			$(GO_TEST) -modfile $(BIN)/newest.mod -mod=mod -tags full $(ON_SERVERS) \
 			$$([ $$module = . ] && echo ./... || echo ./integration)) || exit 1; \
 	done
+
+STRESS_RUNS ?= 1000
+STRESS_SECONDS ?= 15
+
+# STRESS is a regular expression, so make must not expand its dollar signs. It also selects among the tests on servers.
+stress: ## Repeat each test of the published modules alone, or the tests of any module that match STRESS=TestName
+	@GO=$(GO) scripts/stress.sh '$(value STRESS)' '$(STRESS_RUNS)' '$(STRESS_SECONDS)' $(if $(value STRESS),$(MODULES),$(PUBLISHED))
 
 SIMULATE ?= 2m
 
