@@ -10,6 +10,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -77,7 +78,9 @@ func TestMargin_SameToken(t *testing.T) {
 
 		next, err := r.Lock(t.Context(), "a", jobToken)
 		require.NoError(t, err)
-		require.Equal(t, "time until the next use", time.Since(old.Until()), withMargin.Margin)
+		// A waiter that is woken while the release is still being sent to other nodes waits for that.
+		require.Between(t, "time until the next use", time.Since(old.Until()),
+			withMargin.Margin, withMargin.Margin+vote.MinRoundTrip)
 		faketime.Advance(cleanupTime)
 		requirelock.Held(t, next)
 	})
