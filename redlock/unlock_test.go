@@ -93,7 +93,8 @@ func TestUnlock_SilentHandoff(t *testing.T) {
 		faketime.Advance(time.Second)
 		r.mustUnlock(first)
 		lock := <-won
-		synctest.Wait()
+		r.mustExtend(lock, time.Minute) // repairs a node on which the attempt came before the release
+		r.requireKeys("a", 3)
 		r.nodes[0].Do("DEL", "a") // so that the silent node would decide the release
 		r.nodes[1].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			return fakeredis.Action{Drop: strings.Contains(strings.Join(c.Args, " "), ":queue:")}
