@@ -200,10 +200,13 @@ func TestSemaphore_ManyPermits(t *testing.T) {
 		requests := func() int { return len(n.nodes[0].Commands()) }
 		n.occupy(0, permits/2)
 		before := requests()
-		for range 10 {
+		// A cycle takes three requests if it has guessed a free permit, and else five or six. So the mean of a few
+		// cycles would depend on chance.
+		const cycles = 300
+		for range cycles {
 			require.NoError(t, s.Do(t.Context(), work(0)))
 		}
-		require.Between(t, "requests for ten acquires and releases", requests()-before, 20, 50)
+		require.Between(t, "mean requests for an acquire and a release", float64(requests()-before)/cycles, 2, 5)
 		n.occupy(permits/2, permits)
 		before, goroutines := requests(), runtime.NumGoroutine()
 		done := background(func() error { return s.Do(t.Context(), work(0)) })
