@@ -135,7 +135,7 @@ STRESS_RUNS ?= 1000
 STRESS_SECONDS ?= 15
 
 # STRESS is a regular expression, so make must not expand its dollar signs. It also selects among the tests on servers.
-stress: ## Repeat each test of the published modules alone, or the tests of any module that match STRESS=TestName
+stress: ## Repeat each test that matches the regular expression STRESS, or else each of the published modules
 	@GO=$(GO) scripts/stress.sh '$(value STRESS)' '$(STRESS_RUNS)' '$(STRESS_SECONDS)' $(if $(value STRESS),$(MODULES),$(PUBLISHED))
 
 SIMULATE ?= 2m

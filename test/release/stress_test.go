@@ -25,7 +25,7 @@ func run(name string) int {
 	return len(runs) + 1
 }
 
-func TestSound(t *testing.T) { t.Log("output of a sound run") }
+func TestSound(t *testing.T) { fmt.Print("output of a sound run, without a newline") }
 
 func TestSlow(t *testing.T) { time.Sleep(time.Second) }
 
@@ -76,6 +76,12 @@ func TestStress(t *testing.T) {
 	if !strings.Contains(out, "0 of 1 runs failed") && !strings.Contains(out, "0 of 2 runs failed") {
 		t.Errorf("the output is %q, want at most two runs in two seconds", out)
 	}
-	requireRefused(repo, `no test matches "Missing"`, "make", "-f", makefile, "stress", "STRESS=Missing")
-	requireRefused(repo, "positive integers", "make", "-f", makefile, "stress", "STRESS_SECONDS=5m")
+	for variable, cause := range map[string]string{
+		"STRESS=Skipped":    "stress] Error",
+		"STRESS=Missing":    `matches "Missing"`,
+		"STRESS=Test(":      "not a regular expression",
+		"STRESS_SECONDS=5m": "positive integers",
+	} {
+		requireRefused(repo, cause, "make", "-f", makefile, "stress", variable)
+	}
 }
