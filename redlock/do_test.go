@@ -151,7 +151,8 @@ func TestDo_Fairness(t *testing.T) {
 				require.NoError(t, far.Ping(t.Context()))
 				turns := loopDo(r, callers)
 				for range 5 {
-					faketime.Advance(110 * time.Millisecond)
+					// An attempt that arrives at the very instant of a release can split the vote, which costs a retry.
+					faketime.Advance(110*time.Millisecond + time.Microsecond)
 					before := turns.Load()
 					require.NoError(t, far.Do(withTimeout(t, 5*time.Second), "a", noWork))
 					what := fmt.Sprintf("turns waited %v away from %d callers", distance, callers)
