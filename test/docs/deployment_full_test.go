@@ -8,6 +8,7 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -38,6 +39,8 @@ const (
 	adminPassword  = "CHANGE-ME-admin"
 	lockerPassword = "CHANGE-ME-locker"
 
+	sentinelAdminPassword = "CHANGE-ME-sentinel-admin"
+
 	// recoveryTime allows for several split votes, with the timeouts of the files.
 	recoveryTime = 3 * time.Minute
 )
@@ -49,6 +52,7 @@ type deployment struct {
 	kind  servers.Kind
 	files map[string]string // by name
 	admin string            // the user as whom the test logs in to the servers
+	tls   *servers.TLS      // nil unless useTLS was called
 
 	port, sentinelPort int
 	servers, sentinels []*servers.Server
@@ -79,6 +83,21 @@ func (d *deployment) edit(file, old, replacement string) {
 	d.files[file] = strings.ReplaceAll(d.files[file], old, replacement)
 }
 
+// useTLS moves the servers and the Sentinels of sentinelLayout to TLS.
+func (d *deployment) useTLS() {
+	ca := servers.NewCA(d.t)
+	d.tls = &servers.TLS{CA: ca, Cert: ca.Server(d.t)}
+	d.files["ca.pem"] = string(ca.PEM)
+	d.files["cert.pem"] = string(d.tls.Cert.Cert)
+	d.files["key.pem"] = string(d.tls.Cert.Key)
+	for _, file := range []string{"redis.conf", "sentinel.conf"} {
+		d.edit(file, "\nport ", "\ntls-ca-cert-file ca.pem\ntls-cert-file cert.pem\ntls-key-file key.pem"+
+			"\ntls-auth-clients no\ntls-replication yes\nport 0\ntls-port ")
+	}
+	d.edit("redlock.yaml", "master: locks", "master: locks\n    tls: true\n    sentinel_tls: true"+
+		"\n    tls_server_name: localhost\n    ssl_ca_certs: "+strconv.Quote(ca.File(d.t)))
+}
+
 // start runs the commands of the README.
 func (d *deployment) start() {
 	for _, words := range deployCommands(d.t, d.heading) {
@@ -101,7 +120,7 @@ func (d *deployment) start() {
 func (d *deployment) startOn(host int, args []string) {
 	files := servers.Files{
 		Contents: make(map[string]string), Args: slices.Clone(args),
-		Host: fmt.Sprint("127.0.0.", host), Port: d.port, User: d.admin, Password: adminPassword,
+		Host: fmt.Sprint("127.0.0.", host), Port: d.port, User: d.admin, Password: adminPassword, TLS: d.tls,
 	}
 	for name, text := range d.files {
 		if host == 1 {
@@ -111,7 +130,7 @@ func (d *deployment) startOn(host int, args []string) {
 	}
 	if slices.Contains(args, "--sentinel") {
 		files.Port = d.sentinelPort
-		files.Password = "CHANGE-ME-sentinel-admin"
+		files.Password = sentinelAdminPassword
 		d.sentinels = append(d.sentinels, servers.StartFromFiles(d.t, d.kind, files))
 		return
 	}

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/redis/go-redis/v9"
@@ -23,6 +25,21 @@ func withNode(ctx context.Context, cfg redlock.Config, n redlock.Node, f func(*r
 	}
 	defer func() { _ = m.Close(ctx) }()
 	return f(m)
+}
+
+// send runs commands on the one server of n, which need not be a master. Each has its own result, which stays empty
+// if the server cannot be reached.
+func send(ctx context.Context, n redlock.Node, commands ...redis.Cmder) {
+	ctx, cancel := context.WithTimeout(ctx, 2*timeout(n)) // ForEachMaster connects twice
+	defer cancel()
+	_ = withNode(ctx, redlock.Config{}, n, func(m *redlock.Manager) error {
+		return m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
+			for _, command := range commands {
+				_ = client.Process(ctx, command)
+			}
+			return nil
+		})
+	})
 }
 
 // observeMasters observes the servers that store the locks of m, whose only node is n. For those that
@@ -60,7 +77,7 @@ func checkSentinels(ctx context.Context, n redlock.Node, master string) error {
 		alone := n
 		alone.Sentinels = []string{address}
 		probes.Go(func() {
-			problems[i] = withNode(ctx, redlock.Config{}, alone, func(m *redlock.Manager) error {
+			err := withNode(ctx, redlock.Config{}, alone, func(m *redlock.Manager) error {
 				return m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
 					if addressOf(client) != master {
 						return errors.New("the Sentinels report different masters")
@@ -68,8 +85,22 @@ func checkSentinels(ctx context.Context, n redlock.Node, master string) error {
 					return nil
 				})
 			})
+			problems[i] = nameSentinel(err, n.Master, address)
 		})
 	}
 	probes.Wait()
 	return cmp.Or(problems...)
+}
+
+// nameSentinel rewords the error of a manager that knows only the Sentinel at address, and so speaks as if all had
+// failed.
+func nameSentinel(err error, master, address string) error {
+	if err == nil {
+		return nil
+	}
+	_, cause, found := strings.Cut(describe(err), fmt.Sprintf("no Sentinel reports the master %q: ", master))
+	if !found {
+		return err
+	}
+	return fmt.Errorf("the Sentinel %s does not report the master: %s", address, strings.TrimPrefix(cause, address+" "))
 }

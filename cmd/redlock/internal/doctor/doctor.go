@@ -16,7 +16,8 @@ type node struct {
 	masters     []server // one, or one per shard
 	permissions verdict  // zero if a master is unreachable or has the wrong role
 	quarantine  verdict  // zero unless the restart guard keeps the node from voting
-	failover    verdict  // zero unless a Sentinel cannot fail over
+	failover    verdict  // zero unless a Sentinel cannot fail over, or misses another member
+	logins      verdict  // zero unless a replica refuses the node's login
 }
 
 // Examine checks each node of cfg, and then the quorum through m, which has that configuration.
@@ -43,6 +44,7 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 		}
 		all.add(name, "", "sentinels", sentinels(n.config, len(nodes) == 1))
 		all.add(name, "", "failover", n.failover)
+		all.add(name, "", "failover", n.logins)
 		all.add(name, "", "encryption", encryption(n.config))
 		if len(nodes) == 1 {
 			all.add(name, "", "replicas", n.replicas())
@@ -63,14 +65,19 @@ func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) n
 		if n.usable() {
 			n.permissions = checkPermissions(ctx, m, cfg, n)
 		}
+		if n.clustered() {
+			n.logins = checkClusterLogins(ctx, m, config)
+		}
 		return nil
 	})
 	if err != nil {
 		n.masters = []server{{err: err}}
 	}
-	if master := &n.masters[0]; master.err == nil {
+	if master := &n.masters[0]; master.err == nil && len(config.Sentinels) > 0 {
 		master.sentinelErr = checkSentinels(ctx, config, master.address)
-		n.failover = checkFailover(ctx, config)
+		sentinels := observeSentinels(ctx, config)
+		n.failover = checkFailover(sentinels)
+		n.logins = checkSentinelLogins(ctx, config, sentinels)
 	}
 	if cfg.RestartGuard > 0 && n.usable() && n.permissions.status != Failed {
 		n.checkGuard(ctx, cfg)
@@ -82,6 +89,13 @@ func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) n
 func (n *node) usable() bool {
 	unfit := func(s server) bool { return s.err != nil || s.role(n.config).status == Failed }
 	return !slices.ContainsFunc(n.masters, unfit)
+}
+
+// clustered reports whether the node is known to be a cluster, also if INFO is denied, and has a reachable master.
+func (n *node) clustered() bool {
+	return slices.ContainsFunc(n.masters, func(s server) bool {
+		return s.err == nil && (len(n.config.Cluster) > 0 || s.member || s.clustered())
+	})
 }
 
 func checkQuorum(ctx context.Context, m *redlock.Manager, size int) verdict {
