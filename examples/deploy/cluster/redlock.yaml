@@ -10,7 +10,8 @@ nodes:
     # Do not require both replicas, because a failover leaves only one until the old master returns.
     replicas: 1
 
-# users.acl allows only this prefix. To change it, replace "lock:*" at the end of the three key patterns there.
+# users.acl allows only this prefix. To change it, first stop all processes, and wait until their locks have ended:
+# different prefixes do not exclude each other. Then replace "lock:*" at the end of the three key patterns there.
 key_prefix: "lock:"
 
 # A failover takes about 20 seconds, and a renewed lock survives it with a TTL of more than twice that.
