@@ -114,16 +114,19 @@ func TestDoctor_ReplacedHost(t *testing.T) {
 	d.edit("redlock.yaml", oldSentinel.Addr, d.sentinels[2].Addr)
 	d.awaitWarning(program, "cannot reach the Sentinel "+oldSentinel.Addr+" or the replica "+oldServer.Addr+"\n")
 
-	spans := pages.Spans(section(t, "docs/operations.md", "Replacing a host behind Sentinel").Text)
-	reset, list := spans[len(spans)-2], spans[len(spans)-1]
+	_, lastStep, _ := strings.Cut(section(t, "docs/operations.md", "Replacing a host behind Sentinel").Text, "\n4. ")
+	spans := pages.Spans(lastStep)
+	reset, show, counts := spans[0], spans[1], spans[2:]
 	for _, s := range d.sentinels {
 		require.NoError(t, runCommand(t, s, reset).Err())
-		d.await(func() error {
-			if others, err := runCommand(t, s, list).Slice(); len(others) != 2 {
-				return fmt.Errorf("%s on %s = %v, %v; want two", list, s.Addr, others, err)
-			}
-			return nil
-		})
+		for _, count := range counts {
+			d.await(func() error {
+				if reply := runCommand(t, s, show).String(); !strings.Contains(reply, " "+count+" 2 ") {
+					return fmt.Errorf("%s: %s, want %s 2", s.Addr, reply, count)
+				}
+				return nil
+			})
+		}
 	}
 	d.awaitHealthy()
 	d.requireNoFailoverWarning(program)
