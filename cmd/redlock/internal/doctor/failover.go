@@ -86,7 +86,8 @@ func (s sentinel) failover() verdict {
 // unreachable returns the verdict on the replicas and the other Sentinels that s takes to be down, or the zero verdict.
 func (s sentinel) unreachable() verdict {
 	const fix = `check that each runs, its announced address, and its password for "default"; ` +
-		`if it is gone for good, follow "Replacing a host behind Sentinel" in docs/operations.md`
+		`if an address is wrong or gone for good, also reset the Sentinels ` +
+		`(see "Replacing a host behind Sentinel" in docs/operations.md)`
 	var down []string
 	for kind, instances := range map[string][]instance{"replica": s.replicas, "Sentinel": s.peers} {
 		for _, i := range instances {

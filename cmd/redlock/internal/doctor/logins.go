@@ -18,12 +18,15 @@ import (
 // The login goes only to the addresses that the Sentinels or CLUSTER SLOTS name, where a failover would take it too.
 // Those of INFO replication are internal on a hosted service, and could belong to a stranger here.
 
-// checkSentinelLogins tries the login of n on the replicas that its Sentinels know.
+// checkSentinelLogins tries the login of n on the replicas that its Sentinels can reach. The others have a
+// warning already, and may have announced a wrong address.
 func checkSentinelLogins(ctx context.Context, n redlock.Node, sentinels []sentinel) verdict {
 	var addresses []string
 	for _, s := range sentinels {
 		for _, replica := range s.replicas {
-			addresses = append(addresses, addressIn(replica))
+			if !hasFlag(replica, "s_down") {
+				addresses = append(addresses, addressIn(replica))
+			}
 		}
 	}
 	return checkLogins(addresses, func(address string) error {
@@ -62,7 +65,7 @@ func checkClusterLogins(ctx context.Context, m *redlock.Manager, n redlock.Node)
 // clusterReplicas returns the addresses of the replicas in a master's reply to CLUSTER SLOTS.
 func clusterReplicas(ctx context.Context, master *redis.Client) (addresses []string) {
 	masterHost := hostOf(master.Options().Addr)
-	for _, slots := range master.ClusterSlots(ctx).Val() {
+	for _, slots := range master.ClusterSlots(ctx).Val() { //nolint:staticcheck // Redis 6 has no CLUSTER SHARDS
 		for _, replica := range slots.Nodes[min(1, len(slots.Nodes)):] {
 			host, port, _ := net.SplitHostPort(replica.Addr)
 			// Both forms mean the host that has replied, and not the one on which doctor runs.
