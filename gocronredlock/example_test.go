@@ -2,10 +2,13 @@ package gocronredlock_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
+	"github.com/google/uuid"
 
 	"github.com/redlock-go/redlock/gocronredlock"
 	"github.com/redlock-go/redlock/recipes"
@@ -57,7 +60,16 @@ func ExampleLocker() {
 		fmt.Println(err)
 		return
 	}
-	defer s.Shutdown()
+	defer func() {
+		if err := s.Shutdown(); err != nil {
+			log.Fatal(err) // without closing the manager, which would release the lock of a running job
+		}
+	}()
+	onSkip := gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
+		if !errors.Is(err, redlock.ErrTaken) { // which is normal while another instance owns the job
+			log.Println(job, "was skipped:", err)
+		}
+	})
 
 	done := make(chan struct{}, 1)
 	task := gocron.NewTask(func(ctx context.Context) {
@@ -66,7 +78,7 @@ func ExampleLocker() {
 		fmt.Println("may run:", ctx.Err() == nil)
 		done <- struct{}{}
 	})
-	_, err = s.NewJob(gocron.DurationJob(time.Hour), task,
+	_, err = s.NewJob(gocron.DurationJob(time.Hour), task, gocron.WithEventListeners(onSkip),
 		gocron.WithName("report"), gocron.WithStartAt(gocron.WithStartImmediately()))
 	if err != nil {
 		fmt.Println(err)
@@ -88,12 +100,17 @@ func ExampleElector() {
 		fmt.Println(err)
 		return
 	}
+	elector.OnError = func(err error) { log.Println("a trigger was skipped:", err) } // gocron would discard it
 	s, err := gocron.NewScheduler(elector.Option())
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	defer elector.Shutdown(context.Background(), s)
+	defer func() {
+		if err := elector.Shutdown(context.Background(), s); err != nil {
+			log.Fatal(err) // without closing the manager, which would release the lock of a running job
+		}
+	}()
 
 	done := make(chan struct{}, 1)
 	task := gocron.NewTask(func(ctx context.Context) {

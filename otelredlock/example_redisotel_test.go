@@ -61,7 +61,8 @@ func ExampleHooks_redisotel() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}}, redlock.WithHooks(hooks))
+	cfg := redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}, KeyPrefix: "lock:"}
+	m, err := redlock.New(cfg, redlock.WithHooks(hooks))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -73,7 +74,7 @@ func ExampleHooks_redisotel() {
 		return client.Incr(ctx, "order-number").Err()
 	})
 	if err != nil {
-		log.Fatal(err)
+		log.Println("order failed:", err)
 	}
 	// Output:
 	// POST /orders

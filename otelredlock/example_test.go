@@ -2,7 +2,6 @@ package otelredlock_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"sync/atomic"
@@ -23,6 +22,7 @@ import (
 // This example collects metrics and spans in memory. A service that has set the
 // global providers can call Hooks without options.
 func ExampleHooks() {
+	// Setup: three in-memory nodes, and exporters that collect in memory.
 	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
@@ -30,6 +30,7 @@ func ExampleHooks() {
 	}
 	defer q.Close()
 	metrics, spans := sdkmetric.NewManualReader(), tracetest.NewInMemoryExporter()
+	cfg := redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}
 
 	hooks, err := otelredlock.Hooks(
 		otelredlock.WithMeterProvider(sdkmetric.NewMeterProvider(sdkmetric.WithReader(metrics))),
@@ -37,15 +38,15 @@ func ExampleHooks() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}, redlock.WithHooks(hooks))
+	m, err := redlock.New(cfg, redlock.WithHooks(hooks))
 	if err != nil {
 		log.Fatal(err)
 	}
-	if _, err := m.TryLock(ctx, "report"); err != nil {
-		log.Fatal(err)
+	defer m.Close(ctx)
+	err = m.Do(ctx, "report", func(ctx context.Context, _ *redlock.Lock) error { return ctx.Err() })
+	if err != nil {
+		log.Println("the report failed:", err)
 	}
-	_, err = m.TryLock(ctx, "report")
-	fmt.Println("the second caller finds it taken:", errors.Is(err, redlock.ErrTaken))
 	for _, span := range spans.GetSpans() {
 		fmt.Print(span.Name, ":")
 		for _, a := range span.Attributes {
@@ -53,30 +54,28 @@ func ExampleHooks() {
 		}
 		fmt.Println()
 	}
-	if err := m.Close(ctx); err != nil {
-		log.Fatal(err)
-	}
 	var all metricdata.ResourceMetrics
 	if err := metrics.Collect(ctx, &all); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println("the first metric:", all.ScopeMetrics[0].Metrics[0].Name)
 	// Output:
-	// the second caller finds it taken: true
 	// redlock acquire: redlock.resource=report redlock.outcome=ok
-	// redlock acquire: redlock.resource=report redlock.outcome=taken
+	// redlock release: redlock.resource=report redlock.outcome=ok
 	// the first metric: redlock.acquire.duration
 }
 
 // A second WithHooks would replace the first, so a hook of your own wraps the
 // one that records the metrics.
 func ExampleHooks_ownHook() {
+	// Setup: three in-memory nodes.
 	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer q.Close()
+	cfg := redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}
 
 	hooks, err := otelredlock.Hooks()
 	if err != nil {
@@ -87,14 +86,14 @@ func ExampleHooks_ownHook() {
 		record(e)
 		fmt.Println("acquired", e.Resource)
 	}
-	cfg := redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second} // the timeout is for slow test machines
 	m, err := redlock.New(cfg, redlock.WithHooks(hooks))
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer m.Close(ctx)
-	if _, err := m.TryLock(ctx, "report"); err != nil {
-		log.Fatal(err)
+	err = m.Do(ctx, "report", func(ctx context.Context, _ *redlock.Lock) error { return ctx.Err() })
+	if err != nil {
+		log.Println("the report failed:", err)
 	}
 	// Output: acquired report
 }
@@ -102,6 +101,7 @@ func ExampleHooks_ownHook() {
 // The hooks cannot know that an election should have a leader, or that a job is
 // due. These two gauges show both, and docs/guide.md has an alerting rule for each.
 func Example_leaderAndJob() {
+	// Setup: three in-memory nodes, and a reader that collects in memory.
 	ctx := context.Background()
 	q, err := redlocktest.Start(3)
 	if err != nil {
@@ -112,6 +112,7 @@ func Example_leaderAndJob() {
 	meter := sdkmetric.NewMeterProvider(sdkmetric.WithReader(metrics)).Meter("example.com/billing")
 
 	election := recipes.NewElection(q.Manager, "scheduler")
+	election.OnError = func(err error) { log.Println("election:", err) }
 	_, err = meter.Int64ObservableGauge("scheduler.leader",
 		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
 			if election.IsLeader() {
@@ -154,15 +155,16 @@ func Example_leaderAndJob() {
 		return nil
 	})
 	if err != nil {
-		log.Fatal(err)
+		log.Println("reminders:", err)
 	}
 	campaign, stop := context.WithCancel(ctx)
 	defer stop()
-	_ = election.Run(campaign, func(context.Context, *redlock.Lock) error {
+	err = election.Run(campaign, func(context.Context, *redlock.Lock) error {
 		show("as the leader, after a run")
 		stop()
 		return nil
 	})
+	log.Println("no longer a candidate:", err)
 	// Output:
 	// at the start
 	//   scheduler.leader above 0: false

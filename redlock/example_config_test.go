@@ -58,6 +58,9 @@ func ExampleConfig_UnmarshalJSON() {
 	if err := cfg.UnmarshalJSON(file); err != nil {
 		log.Fatal(err) // the error names the setting, such as nodes[1].port
 	}
+	if cfg.Nodes == nil { // New would use localhost, so that each machine locked on its own
+		log.Fatal("no nodes are configured")
+	}
 	m, err := redlock.New(cfg)
 	if err != nil {
 		log.Fatal(err)
@@ -118,7 +121,10 @@ func ExampleAddr() {
 
 func ExampleClient() {
 	client := redis.NewClient(&redis.Options{Addr: "10.0.0.1:6379"}) // the manager never closes it
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
+	m, err := redlock.New(redlock.Config{
+		Nodes:     []redlock.Node{redlock.Client(client)},
+		KeyPrefix: "lock:", // keeps the locks apart from your data
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -26,7 +26,8 @@ func ExampleLock_Context_inTime() {
 	within := lock.Context(ctx) // canceled when the lock is no longer held
 	if lock.Remaining() < 5*time.Second {
 		if err := lock.Extend(within, 0); err != nil { // 0 means the lock's own TTL
-			log.Fatal(err)
+			fmt.Println("no transfer:", err)
+			return
 		}
 	}
 	fmt.Println("there is time for the transfer:", within.Err() == nil)
@@ -34,10 +35,15 @@ func ExampleLock_Context_inTime() {
 }
 
 func ExampleWithFence() {
-	// Setup: three in-memory nodes.
+	// Setup: three in-memory nodes, and an earlier holder that was paused until its lock had ended.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
+	paused, err := m.Lock(ctx, "report", redlock.WithFence())
+	if err != nil {
+		log.Fatal(err)
+	}
+	_ = paused.Unlock(ctx)
 
 	var highest uint64 // the resource stores this, and compares it atomically with each write
 	write := func(fence uint64) {
@@ -49,18 +55,14 @@ func ExampleWithFence() {
 		fmt.Println("written")
 	}
 
-	first, err := m.Lock(ctx, "report", redlock.WithFence())
+	lock, err := m.Lock(ctx, "report", redlock.WithFence())
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
-	_ = first.Unlock(ctx) // or it expires while its holder is paused
-	second, err := m.Lock(ctx, "report", redlock.WithFence())
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer second.Unlock(ctx)
-	write(second.Fence())
-	write(first.Fence())
+	defer lock.Unlock(ctx)
+	write(lock.Fence())
+	write(paused.Fence()) // an earlier holder wakes up
 	// Output:
 	// written
 	// rejected: another holder has written since
@@ -80,6 +82,7 @@ func ExampleManager_Ping_atTheStart() {
 	if err != nil {
 		log.Fatal(err) // the error names the invalid setting
 	}
+	defer m.Close(ctx)
 	if err := m.Ping(ctx); err != nil {
 		log.Println(err) // no quorum, or a node is misconfigured
 	}
@@ -99,39 +102,43 @@ func ExampleManager_Admit() {
 	}
 	defer m.Close(ctx)
 
-	if err := m.Admit(ctx); err != nil { // safe: new nodes cannot have lost a lock
-		log.Fatal(err)
-	}
-	lock, err := m.TryLock(ctx, "report", redlock.WithFence())
-	if err != nil {
-		log.Fatal(err)
-	}
-	fmt.Println(lock.Fence() > 0)
-	// Output: true
+	// This is an operator's step, and never part of a service's start. If nodes have lost a lock
+	// that is still held, as in a restart without their data, it allows a second holder.
+	fmt.Println(m.Admit(ctx))
+	// Output: <nil>
 }
 
 func ExampleManager_Do_lost() {
-	// Setup: three in-memory nodes.
+	// Setup: three in-memory nodes, and work during which an operator releases the lock.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
+	importAll := func(ctx context.Context) error {
+		_ = m.ForceUnlock(context.Background(), "import")
+		<-ctx.Done()
+		return ctx.Err()
+	}
 
 	err := m.Do(ctx, "import", func(ctx context.Context, _ *redlock.Lock) error {
-		_ = m.ForceUnlock(context.Background(), "import") // as an operator might
-		<-ctx.Done()                                      // the work notices the loss
-		return ctx.Err()
+		return importAll(ctx) // ctx is canceled when the lock is lost
 	})
 	if errors.Is(err, redlock.ErrNotHeld) {
 		fmt.Println("stopped: the lock is no longer held")
+	} else if err != nil {
+		fmt.Println("failed:", err)
 	}
 	// Output: stopped: the lock is no longer held
 }
 
 func ExampleManager_Lock_queue() {
-	// Setup: three in-memory nodes.
+	// Setup: three in-memory nodes and the work.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
+	printPage := func(ctx context.Context, page int) error {
+		fmt.Println("printing page", page)
+		return ctx.Err()
+	}
 
 	var callers sync.WaitGroup
 	for page := range 3 {
@@ -141,8 +148,10 @@ func ExampleManager_Lock_queue() {
 				fmt.Println("not printed:", err)
 				return
 			}
-			fmt.Println("printing page", page)
-			_ = lock.Unlock(ctx) // wakes the next waiter
+			defer lock.Unlock(ctx) // wakes the next waiter
+			if err := printPage(lock.Context(ctx), page); err != nil {
+				fmt.Println("not printed:", err)
+			}
 		})
 	}
 	callers.Wait()
@@ -192,12 +201,14 @@ func ExampleManager_Resume() {
 	token := "import-42" // stable across restarts and unique to this process
 	lock, err := m.TryLock(ctx, "import", redlock.WithToken(token))
 	if errors.Is(err, redlock.ErrAlreadyHeld) {
+		// The predecessor must have exited, or both hold the lock. A rolling update does not ensure that.
 		lock, err = m.Resume(ctx, "import", token)
 	}
 	if err != nil {
 		fmt.Println("acquire failed:", err)
 		return
 	}
+	defer lock.Unlock(ctx)
 	fmt.Println("resumed", lock.Resource(), "valid:", lock.Valid())
 	// Output: resumed import valid: true
 }
@@ -216,6 +227,10 @@ func ExampleLock_Detach() {
 		log.Fatal(err)
 	}
 	defer worker.Close(ctx)
+	importAll := func(ctx context.Context) error {
+		fmt.Println("importing")
+		return ctx.Err()
+	}
 
 	lock, err := m.TryLock(ctx, "import", redlock.WithTTL(time.Minute)) // the worker must resume within this TTL
 	if err != nil {
@@ -226,7 +241,7 @@ func ExampleLock_Detach() {
 		fmt.Println("detach failed:", err)
 		return
 	}
-	jobs <- lock.Token()
+	jobs <- lock.Token() // if two workers get the token, both hold the lock
 
 	// In the worker:
 	lock, err = worker.Resume(ctx, "import", <-jobs, redlock.WithAutoRenew())
@@ -234,9 +249,11 @@ func ExampleLock_Detach() {
 		fmt.Println("resume failed:", err)
 		return
 	}
-	fmt.Println("importing:", lock.Valid())
-	_ = lock.Unlock(ctx)
-	// Output: importing: true
+	defer lock.Unlock(ctx)
+	if err := importAll(lock.Context(ctx)); err != nil { // that context is canceled if the lock ends
+		fmt.Println("import failed:", err)
+	}
+	// Output: importing
 }
 
 func ExampleManager_ForceUnlock() {
@@ -250,17 +267,9 @@ func ExampleManager_ForceUnlock() {
 		log.Fatal(err)
 	}
 
-	if err := m.ForceUnlock(ctx, "report"); err != nil {
-		fmt.Println("forced unlock failed:", err)
-		return
-	}
-	lock, err := m.TryLock(ctx, "report")
-	if err != nil {
-		fmt.Println(err)
-		return
-	}
-	fmt.Println("acquired:", lock.Valid()) // worker-7 may still be working
-	// Output: acquired: true
+	// This is an operator's step, for a holder that has exited. One that still runs goes on beside the next.
+	fmt.Println(m.ForceUnlock(ctx, "report"))
+	// Output: <nil>
 }
 
 func ExampleManager_ForceUnlockAll() {
@@ -274,6 +283,7 @@ func ExampleManager_ForceUnlockAll() {
 		}
 	}
 
+	// This is an operator's step, for holders that have exited. One that still runs goes on beside the next.
 	n, err := m.ForceUnlockAll(ctx, "job:") // also deletes strings under the prefix that are not locks
 	fmt.Println("deleted:", n)
 	if err != nil {

@@ -70,6 +70,6 @@ func ExampleManager_ForEachMaster() {
 	err := m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
 		return client.Ping(ctx).Err()
 	})
-	fmt.Println("all masters reply:", err == nil)
-	// Output: all masters reply: true
+	fmt.Println("failures:", err)
+	// Output: failures: <nil>
 }

@@ -23,8 +23,10 @@ func ExampleWithTTL() {
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
+	defer lock.Unlock(ctx)
 	fmt.Println(lock.TTL())
 	// Output: 30s
 }
@@ -35,10 +37,13 @@ func ExampleWithNoExpiry() {
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
 
+	// If this process crashes, the lock stays until an operator releases it.
 	lock, err := m.TryLock(ctx, "migration", redlock.WithNoExpiry())
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
+	defer lock.Unlock(ctx)
 	fmt.Println(lock.Until().IsZero(), lock.Extend(ctx, 0))
 	// Output: true redlock: extend "migration": no expiry
 }
@@ -51,8 +56,10 @@ func ExampleWithMaxHold() {
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithMaxHold(time.Minute))
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
+	defer lock.Unlock(ctx)
 	err = lock.Extend(ctx, time.Hour) // capped by WithMaxHold
 	fmt.Println(lock.Remaining() <= time.Minute, err)
 	// Output: true <nil>
@@ -64,13 +71,19 @@ func ExampleWithToken() {
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
 
+	// Two processes must never use one token at the same time, because each could release the other's lock.
 	lock, err := m.TryLock(ctx, "report", redlock.WithToken("worker-7"))
-	if err != nil {
-		log.Fatal(err)
+	if errors.Is(err, redlock.ErrAlreadyHeld) {
+		fmt.Println("held with this token already")
+		return
 	}
-	_, err = m.TryLock(ctx, "report", redlock.WithToken("worker-7"))
-	fmt.Println(lock.Token(), errors.Is(err, redlock.ErrAlreadyHeld), errors.Is(err, redlock.ErrTaken))
-	// Output: worker-7 true true
+	if err != nil {
+		fmt.Println("acquire failed:", err)
+		return
+	}
+	defer lock.Unlock(ctx)
+	fmt.Println(lock.Token())
+	// Output: worker-7
 }
 
 func ExampleWithOwnerNote() {
@@ -79,9 +92,12 @@ func ExampleWithOwnerNote() {
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
 
-	if _, err := m.TryLock(ctx, "deploy", redlock.WithOwnerNote("version 7")); err != nil {
-		log.Fatal(err)
+	lock, err := m.TryLock(ctx, "deploy", redlock.WithOwnerNote("version 7"))
+	if err != nil {
+		fmt.Println("acquire failed:", err)
+		return
 	}
+	defer lock.Unlock(ctx)
 	state, err := m.Inspect(ctx, "deploy") // Owner is like "web-1:815 (version 7)"
 	fmt.Println(strings.HasSuffix(state.Owner, " (version 7)"), err)
 	// Output: true <nil>
@@ -96,11 +112,15 @@ func ExampleWithWait() {
 		log.Fatal(err)
 	}
 
-	err := m.Do(ctx, "report", func(context.Context, *redlock.Lock) error {
-		return nil // may take longer than the wait
+	err := m.Do(ctx, "report", func(ctx context.Context, _ *redlock.Lock) error {
+		return ctx.Err() // the work may take longer than the wait
 	}, redlock.WithWait(200*time.Millisecond))
-	fmt.Println(errors.Is(err, redlock.ErrTaken))
-	// Output: true
+	if errors.Is(err, redlock.ErrTaken) {
+		fmt.Println("still taken")
+	} else if err != nil {
+		fmt.Println("failed:", err)
+	}
+	// Output: still taken
 }
 
 func ExampleWaitLimit() {
@@ -112,7 +132,7 @@ func ExampleWaitLimit() {
 }
 
 func ExampleManager_Timing() {
-	m, err := redlock.New(redlock.Config{Margin: 2 * time.Second})
+	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Addr("10.0.0.1", 6379)}, Margin: 2 * time.Second})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -130,9 +150,17 @@ func ExampleWithAttempts() {
 		log.Fatal(err)
 	}
 
-	_, err := m.Lock(ctx, "report", redlock.WithAttempts(2)) // includes the first attempt
-	fmt.Println(errors.Is(err, redlock.ErrTaken))
-	// Output: true
+	lock, err := m.Lock(ctx, "report", redlock.WithAttempts(2)) // includes the first attempt
+	if errors.Is(err, redlock.ErrTaken) {
+		fmt.Println("still taken")
+		return
+	}
+	if err != nil {
+		fmt.Println("acquire failed:", err)
+		return
+	}
+	defer lock.Unlock(ctx)
+	// Output: still taken
 }
 
 func ExampleWithBackoff() {
@@ -148,12 +176,20 @@ func ExampleWithBackoff() {
 		fmt.Println("pause", attempt)
 		return time.Duration(attempt) * 10 * time.Millisecond
 	}
-	_, err := m.Lock(ctx, "report", redlock.WithAttempts(3), redlock.WithBackoff(pauses))
-	fmt.Println(errors.Is(err, redlock.ErrTaken))
+	lock, err := m.Lock(ctx, "report", redlock.WithAttempts(3), redlock.WithBackoff(pauses))
+	if errors.Is(err, redlock.ErrTaken) {
+		fmt.Println("still taken")
+		return
+	}
+	if err != nil {
+		fmt.Println("acquire failed:", err)
+		return
+	}
+	defer lock.Unlock(ctx)
 	// Output:
 	// pause 1
 	// pause 2
-	// true
+	// still taken
 }
 
 func ExampleWithPermits() {
@@ -163,12 +199,17 @@ func ExampleWithPermits() {
 	ctx, m := context.Background(), q.Manager
 
 	for range 3 {
-		_, err := m.TryLock(ctx, "export", redlock.WithPermits(2))
-		fmt.Println(err)
+		permit, err := m.TryLock(ctx, "export", redlock.WithPermits(2))
+		if err != nil {
+			fmt.Println(err)
+			return
+		}
+		defer permit.Unlock(ctx)
+		fmt.Println("acquired a permit")
 	}
 	// Output:
-	// <nil>
-	// <nil>
+	// acquired a permit
+	// acquired a permit
 	// redlock: lock "export": taken: no free permit among 2
 }
 
@@ -180,10 +221,10 @@ func ExampleWithShared() {
 
 	err := m.Do(ctx, "catalog", func(ctx context.Context, _ *redlock.Lock) error {
 		fmt.Println("reading") // other readers may be here too, but no writer
-		return nil
+		return ctx.Err()
 	}, redlock.WithShared())
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("failed:", err)
 	}
 	// Output: reading
 }
@@ -199,7 +240,12 @@ func ExampleWithoutBarging() {
 		fmt.Println("waiting for the report")
 		lock, err = m.Lock(ctx, "report")
 	}
-	fmt.Println(err == nil && lock.Valid())
+	if err != nil {
+		fmt.Println("acquire failed:", err)
+		return
+	}
+	defer lock.Unlock(ctx)
+	fmt.Println(lock.Valid())
 	// Output: true
 }
 
@@ -211,8 +257,10 @@ func ExampleWithCarry() {
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithCarry("request 17"))
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
+	defer lock.Unlock(ctx)
 	fmt.Println(lock.Carry())
 	// Output: request 17
 }
@@ -223,11 +271,14 @@ func ExampleLock_Carry() {
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
 
-	if _, err := m.TryLock(ctx, "report", redlock.WithCarry("request 17")); err != nil {
-		log.Fatal(err)
+	lock, err := m.TryLock(ctx, "report", redlock.WithCarry("request 17"))
+	if err != nil {
+		fmt.Println("acquire failed:", err)
+		return
 	}
-	for _, lock := range m.Held() {
-		fmt.Println(lock.Resource(), "is held for", lock.Carry())
+	defer lock.Unlock(ctx)
+	for _, held := range m.Held() {
+		fmt.Println(held.Resource(), "is held for", held.Carry())
 	}
 	// Output: report is held for request 17
 }
@@ -242,6 +293,7 @@ func ExampleWithIgnoreReleaseError() {
 	}
 
 	fmt.Println(m.Do(ctx, "report", work))
+	// The option also hides a loss that only the release finds, so use it only if an overlap does no harm.
 	fmt.Println(m.Do(ctx, "report", work, redlock.WithIgnoreReleaseError()))
 	// Output:
 	// redlock: unlock "report": lost
@@ -259,9 +311,11 @@ func ExampleWithLogger() {
 	handler := slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{ReplaceAttr: timeless})
 
 	cfg := redlock.Config{Nodes: []redlock.Node{redlock.Addr("10.0.0.1", 6379), redlock.Addr("10.0.0.2", 6379)}}
-	if _, err := redlock.New(cfg, redlock.WithLogger(slog.New(handler))); err != nil {
+	m, err := redlock.New(cfg, redlock.WithLogger(slog.New(handler)))
+	if err != nil {
 		log.Fatal(err)
 	}
+	defer m.Close(context.Background())
 	// Output:
 	// level=WARN msg="redlock: 2 nodes tolerate no more failures than 1 would; an odd number is better"
 }
@@ -274,9 +328,10 @@ func ExampleWithHooks() {
 		log.Fatal(err)
 	}
 	defer q.Close()
+	cfg := redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}
 
 	var held, refused atomic.Int64 // hooks may run concurrently
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: 5 * time.Second}, redlock.WithHooks(redlock.Hooks{
+	m, err := redlock.New(cfg, redlock.WithHooks(redlock.Hooks{
 		Acquired: func(redlock.LockEvent) { held.Add(1) },
 		Refused:  func(redlock.LockEvent) { refused.Add(1) },
 		Released: func(redlock.LockEvent) { held.Add(-1) },
@@ -292,15 +347,18 @@ func ExampleWithHooks() {
 
 	lock, err := m.TryLock(ctx, "report")
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
-	_, _ = m.TryLock(ctx, "report")
+	_, err = m.TryLock(ctx, "report") // refused, because the lock is held
+	fmt.Println("taken:", errors.Is(err, redlock.ErrTaken))
 	fmt.Println("held:", held.Load(), "refused:", refused.Load())
-	_ = lock.Unlock(ctx)
-	fmt.Println("held:", held.Load())
+	err = lock.Unlock(ctx)
+	fmt.Println("held:", held.Load(), err)
 	// Output:
+	// taken: true
 	// held: 1 refused: 1
-	// held: 0
+	// held: 0 <nil>
 }
 
 func ExampleQuorumError() {
@@ -311,11 +369,16 @@ func ExampleQuorumError() {
 	q.StopNode(1)
 	q.StopNode(2)
 
-	_, err := m.TryLock(ctx, "report")
+	lock, err := m.TryLock(ctx, "report")
 	var votes *redlock.QuorumError
 	if errors.As(err, &votes) {
 		fmt.Printf("%s %q: %d of %d nodes failed\n", votes.Op, votes.Resource, votes.Failed, votes.Total)
 	}
+	if err != nil {
+		log.Println(err) // it names each failed node and the cause
+		return
+	}
+	defer lock.Unlock(ctx)
 	// Output: lock "report": 2 of 3 nodes failed
 }
 

@@ -19,7 +19,10 @@ import (
 func Example() {
 	ctx := context.Background()
 	client := redis.NewClient(&redis.Options{Addr: "localhost:6379"}) // your go-redis client
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
+	m, err := redlock.New(redlock.Config{
+		Nodes:     []redlock.Node{redlock.Client(client)},
+		KeyPrefix: "lock:", // keeps the locks apart from your data
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -81,10 +84,14 @@ func ExampleManager_Do() {
 }
 
 func ExampleManager_TryLock() {
-	// Setup: three in-memory nodes.
+	// Setup: three in-memory nodes and the work.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
+	writeReport := func(ctx context.Context) error {
+		fmt.Println("writing the report")
+		return ctx.Err()
+	}
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
 	switch {
@@ -95,7 +102,9 @@ func ExampleManager_TryLock() {
 		fmt.Println("acquire failed:", err)
 		return
 	}
-	fmt.Println("writing the", lock.Resource())
+	if err := writeReport(lock.Context(ctx)); err != nil { // that context is canceled if the lock ends
+		fmt.Println("the report failed:", err)
+	}
 	if err := lock.Unlock(ctx); err != nil {
 		fmt.Println("release failed:", err)
 	}
@@ -115,6 +124,7 @@ func ExampleManager_Lock() {
 		fmt.Println(err)
 		return
 	}
+	defer lock.Unlock(ctx)
 	fmt.Println("acquired:", lock.Valid())
 	// Output: acquired: true
 }
@@ -157,6 +167,7 @@ func ExampleManager_IsLocked() {
 		log.Fatal(err)
 	}
 
+	// The answer can change at once. To act only if the lock is free, call TryLock instead.
 	locked, err := m.IsLocked(ctx, "report") // by any holder
 	fmt.Println(locked, err)
 	// Output: true <nil>
@@ -183,7 +194,7 @@ func ExampleManager_Ping() {
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
 
-	if err := m.Ping(ctx); err != nil {
+	if err := m.Ping(ctx); err != nil { // at start-up, and not as a readiness probe
 		log.Fatal(err) // for example, a wrong password, a replica or no quorum
 	}
 	fmt.Println("ready")
@@ -200,6 +211,7 @@ func ExampleManager_Close() {
 		log.Fatal(err)
 	}
 
+	// First stop the work and wait for it, because Close releases the locks even while it runs.
 	closing, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	err = m.Close(closing)
@@ -208,22 +220,31 @@ func ExampleManager_Close() {
 }
 
 func ExampleLock_Extend() {
-	// Setup: three in-memory nodes.
+	// Setup: three in-memory nodes and the work.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
+	writePage := func(ctx context.Context, page int) error {
+		fmt.Println("page", page)
+		return ctx.Err()
+	}
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
+	defer lock.Unlock(ctx)
+	working := lock.Context(ctx) // canceled if the lock ends
 	for page := range 3 {
 		if err := lock.Extend(ctx, 0); err != nil { // resets the TTL to 30s
 			fmt.Println("stopping:", err)
 			return
 		}
-		fmt.Println("page", page)
+		if err := writePage(working, page); err != nil {
+			fmt.Println("stopping:", err)
+			return
+		}
 	}
 	// Output:
 	// page 0
@@ -290,9 +311,9 @@ func ExampleLock_Valid() {
 	}
 
 	before := lock.Valid()
-	_ = lock.Unlock(ctx)
-	fmt.Println(before, lock.Valid())
-	// Output: true false
+	err = lock.Unlock(ctx)
+	fmt.Println(before, lock.Valid(), err)
+	// Output: true false <nil>
 }
 
 func ExampleLock_Until() {
@@ -337,9 +358,10 @@ func ExampleLock_Done() {
 		fmt.Println(err)
 		return
 	}
+	defer lock.Unlock(ctx)
 	select {
 	case <-lock.Done(): // closed by a local timer, without I/O
-		fmt.Println(lock.Err())
+		fmt.Println(lock.Err()) // any work must stop now, which Lock.Context signals too
 	case <-time.After(time.Minute):
 		fmt.Println("the work is done")
 	}
@@ -357,7 +379,9 @@ func ExampleLock_Err() {
 	}
 
 	fmt.Println(lock.Err())
-	_ = lock.Unlock(ctx)
+	if err := lock.Unlock(ctx); err != nil {
+		fmt.Println("release failed:", err)
+	}
 	fmt.Println(lock.Err(), errors.Is(lock.Err(), redlock.ErrNotHeld))
 	// Output:
 	// <nil>
@@ -427,16 +451,23 @@ func ExampleLock_Resource() {
 }
 
 func ExampleWithAutoRenew() {
-	// Setup: three in-memory nodes.
+	// Setup: three in-memory nodes and the work.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	ctx, m := context.Background(), q.Manager
+	writeReport := func(ctx context.Context) error {
+		fmt.Println("writing the report")
+		return ctx.Err()
+	}
 
 	lock, err := m.TryLock(ctx, "report", redlock.WithAutoRenew())
 	if err != nil {
-		log.Fatal(err)
+		fmt.Println("acquire failed:", err)
+		return
 	}
-	defer lock.Unlock(ctx)
-	fmt.Println(lock.Valid()) // stays true while renewals reach a quorum
-	// Output: true
+	defer lock.Unlock(ctx)                                 // until then it is renewed, as long as a quorum replies
+	if err := writeReport(lock.Context(ctx)); err != nil { // that context is canceled if the lock ends
+		fmt.Println("the report failed:", err)
+	}
+	// Output: writing the report
 }
