@@ -23,6 +23,26 @@ func requireHolder(t *testing.T, err error, want string) {
 	}
 }
 
+// A wait behind a holder of the same manager names that holder if it has a note.
+func TestDo_LocalHolderNote(t *testing.T) {
+	t.Parallel()
+	type holder struct {
+		opts []redlock.LockOption
+		want string
+	}
+	note := redlock.WithOwnerNote("version 7")
+	forEachCase(t, 3, redlock.Config{Owner: "web-1"}, map[string]holder{
+		"note":    {[]redlock.LockOption{note}, `, as "web-1 (version 7)"`},
+		"no note": {nil, ""},
+		"token":   {[]redlock.LockOption{note, redlock.WithToken("secret@host")}, ""},
+	}, func(t *testing.T, r *rig, h holder) {
+		r.mustLock(r.Manager, "a", h.opts...)
+		err := r.Do(t.Context(), "a", noWork, redlock.WithWait(time.Second))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.Equal(t, "the error", err.Error(), `redlock: lock "a": taken by this manager`+h.want)
+	})
+}
+
 // Every way of acquiring a lock names its holder, unless that is a reader or has chosen its token.
 func TestQuorumError_Holder(t *testing.T) {
 	t.Parallel()
