@@ -38,7 +38,8 @@ const (
 // Each run has an identity: a period of the clock ([Job.Run]), a scheduled time ([Job.RunAt]) or a
 // key ([Job.RunKey]). An identity runs once, however often it is triggered, and runs never overlap.
 // A run that fails or crashes is not repeated, unless fn returns [ErrNotStarted]. To run the job by hand,
-// give it a new key or call [redlock.Manager.Do] for Name; neither affects the schedule.
+// give it a new key or call [redlock.Manager.Do] for Name; neither affects the schedule. Do must call fn, and
+// not a method of the Job, which would wait for its caller's lock.
 //
 // The methods call fn under a renewed lock on Name, as [redlock.Manager.Do] does. They return:
 //
