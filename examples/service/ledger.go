@@ -14,8 +14,8 @@ type ledger interface {
 	// IsPaid returns errNoInvoice if the invoice does not exist.
 	IsPaid(ctx context.Context, invoice int) (bool, error)
 
-	// Pay should give the provider the invoice as an idempotency key. A lock can be lost,
-	// and a payment that was canceled for that reason can still take effect.
+	// Pay should give the provider the invoice as an idempotency key. A payment is canceled if its lock
+	// is lost or maxPayment has passed, but it can still take effect while a retry has the lock.
 	Pay(ctx context.Context, invoice int) error
 
 	// SendReminders sends all that are due, so it makes up for a run that was interrupted.

@@ -115,6 +115,9 @@ func (s *service) sendReminders(ctx context.Context) {
 	defer ticker.Stop()
 	for {
 		ran, err := job.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+			// The lock is renewed even if the run hangs, which would stop the job on all instances.
+			ctx, cancel := context.WithTimeout(ctx, job.Period/2)
+			defer cancel()
 			return s.ledger.SendReminders(ctx)
 		})
 		switch {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -209,6 +210,39 @@ func TestWithInvoice_LockLost(t *testing.T) {
 		})
 		if status != http.StatusInternalServerError {
 			t.Errorf("status = %d, want 500", status)
+		}
+	})
+}
+
+// A hangingLedger blocks its first SendReminders until that is canceled.
+type hangingLedger struct {
+	*memoryLedger
+	hasHung atomic.Bool
+}
+
+func (l *hangingLedger) SendReminders(ctx context.Context) error {
+	if !l.hasHung.Swap(true) {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return l.memoryLedger.SendReminders(ctx)
+}
+
+// A run that hangs is canceled in time for the next one.
+func TestSendReminders_Hang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		ledger := &hangingLedger{memoryLedger: newMemoryLedger()}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Second)
+		defer cancel()
+		var instances sync.WaitGroup
+		for range 2 {
+			s := newInstance(t, q, ledger)
+			instances.Go(func() { s.sendReminders(ctx) })
+		}
+		instances.Wait()
+		if ledger.reminders != 1 {
+			t.Errorf("the reminders were sent %d times at the start of the second minute, want 1", ledger.reminders)
 		}
 	})
 }
