@@ -22,11 +22,14 @@
 //     [redlock.ErrNoQuorum]; Lock and Do fail after three attempts and a second.
 //   - [Quorum.PauseNode] on a majority has the same effect, but calls block for
 //     NodeTimeout first. Lock and Do block three times as long.
-//   - [Quorum.Advance] by the TTL expires the keys on the nodes. The next renewal
-//     or Extend reports [redlock.ErrLost]. Until then the holder considers the
-//     lock valid, although another client can acquire it.
+//   - [Quorum.Advance] by the TTL expires the keys on the nodes; for a reader, it
+//     must exceed the TTL. The next renewal or Extend reports [redlock.ErrLost].
+//     Until then the holder considers the lock valid, although another client
+//     can acquire it.
 //
-// Stopping or pausing a minority neither invalidates locks nor delays calls.
+// Stopping or pausing a minority invalidates no lock. A paused minority delays only
+// the calls that wait for every node, such as Inspect and Resume, by NodeTimeout,
+// which is 5 seconds for [Quorum.Manager].
 //
 // # Time
 //

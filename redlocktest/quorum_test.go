@@ -108,6 +108,33 @@ func TestQuorum_PauseNode(t *testing.T) {
 	})
 }
 
+// A paused minority delays a call that waits for every node by the manager's timeout, and no other call.
+func TestQuorum_PausedMinority(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		q.PauseNode(2)
+		defer q.ResumeNode(2)
+		start := time.Now()
+		acquire(t, q.Manager, "report")
+		require.Equal(t, "duration of TryLock", time.Since(start), 0)
+		_, err := q.Manager.Inspect(t.Context(), "report")
+		require.NoError(t, err)
+		require.Equal(t, "duration of Inspect", time.Since(start), 5*time.Second)
+	})
+}
+
+// Advance by more than the TTL expires a reader.
+func TestQuorum_AdvanceReader(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 3)
+		reader := acquire(t, q.Manager, "report", redlock.WithShared())
+		q.Advance(reader.TTL() + time.Millisecond)
+		require.ErrorIs(t, reader.Extend(t.Context(), 0), redlock.ErrLost)
+	})
+}
+
 // Advance moves the clocks of the nodes by the given time, and not the holder's.
 func TestQuorum_Advance(t *testing.T) {
 	t.Parallel()
