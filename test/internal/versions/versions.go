@@ -38,6 +38,7 @@ const (
 	WithAlerts       = "424915e45ef9dd1b55d4c6cc66c6ca40cfe998e0" // rejections are reported, and an expiry names its cause
 	WithQuorumRule   = "7c822229054abd779968f422d20c91d61074233d" // only a failed majority counts as a quorum failure
 	WithShortErrors  = "0d2a0f1e26856fca8ff0fd731f58a06b604dec26" // a group's error shows only its first failures
+	WithDeployFiles  = "dfb022f28558f074120786267d13997c5119f651" // and scripts that are safe to replay from a file
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -67,6 +68,7 @@ var Releases = []Release{
 	{WithAlerts, "55a24b7a"},
 	{WithQuorumRule, "55a24b7a"},
 	{WithShortErrors, "55a24b7a"},
+	{WithDeployFiles, "96ab4cb7"},
 }
 
 // Current is the version of the working tree.
