@@ -34,6 +34,7 @@ func TestDo_LocalHolderNote(t *testing.T) {
 	forEachCase(t, 3, redlock.Config{Owner: "web-1"}, map[string]holder{
 		"note":    {[]redlock.LockOption{note}, `, as "web-1 (version 7)"`},
 		"no note": {nil, ""},
+		"foreign": {[]redlock.LockOption{redlock.WithToken(fmt.Sprintf("%032x@web-2", 1))}, ""}, // as after Resume
 		"token":   {[]redlock.LockOption{note, redlock.WithToken("secret@host")}, ""},
 	}, func(t *testing.T, r *rig, h holder) {
 		r.mustLock(r.Manager, "a", h.opts...)
