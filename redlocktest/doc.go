@@ -28,8 +28,8 @@
 //     can acquire it.
 //
 // Stopping or pausing a minority invalidates no lock. A paused minority delays only
-// the calls that wait for every node, such as Inspect and Resume, by NodeTimeout,
-// which is 5 seconds for [Quorum.Manager].
+// the calls that wait for every node, such as Inspect, Resume, Close and those with
+// [redlock.WithToken], by up to NodeTimeout. That is 5 seconds for [Quorum.Manager].
 //
 // # Time
 //

@@ -108,7 +108,7 @@ func TestQuorum_PauseNode(t *testing.T) {
 	})
 }
 
-// A paused minority delays a call that waits for every node by the manager's timeout, and no other call.
+// A paused minority delays Inspect, which waits for every node, by the manager's timeout. It does not delay TryLock.
 func TestQuorum_PausedMinority(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
