@@ -45,10 +45,15 @@ func Example_withoutAdapter() {
 }
 
 func ExampleLocker() {
-	// Setup: in-memory nodes.
+	// Setup: in-memory nodes, the work, and a shutdown after its first run.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	m := q.Manager
+	shutdown := make(chan struct{})
+	writeReport := func(ctx context.Context) {
+		fmt.Println("may run:", ctx.Err() == nil)
+		close(shutdown)
+	}
 
 	locker, err := gocronredlock.NewLocker(m)
 	if err != nil {
@@ -62,7 +67,7 @@ func ExampleLocker() {
 	}
 	defer func() {
 		if err := s.Shutdown(); err != nil {
-			log.Fatal(err) // without closing the manager, which would release the lock of a running job
+			log.Fatal(err) // without closing the manager, which would release the lock if a job still runs
 		}
 	}()
 	onSkip := gocron.AfterLockError(func(_ uuid.UUID, job string, err error) {
@@ -71,12 +76,10 @@ func ExampleLocker() {
 		}
 	})
 
-	done := make(chan struct{}, 1)
 	task := gocron.NewTask(func(ctx context.Context) {
 		ctx, cancel := locker.Context(ctx, "report") // canceled if the lock is lost
 		defer cancel()
-		fmt.Println("may run:", ctx.Err() == nil)
-		done <- struct{}{}
+		writeReport(ctx)
 	})
 	_, err = s.NewJob(gocron.DurationJob(time.Hour), task, gocron.WithEventListeners(onSkip),
 		gocron.WithName("report"), gocron.WithStartAt(gocron.WithStartImmediately()))
@@ -85,15 +88,20 @@ func ExampleLocker() {
 		return
 	}
 	s.Start()
-	<-done
+	<-shutdown // such as a signal
 	// Output: may run: true
 }
 
 func ExampleElector() {
-	// Setup: in-memory nodes.
+	// Setup: in-memory nodes, the work, and a shutdown after its first run.
 	q, _ := redlocktest.Start(3) // a program calls redlock.New
 	defer q.Close()
 	m := q.Manager
+	shutdown := make(chan struct{})
+	writeReport := func(ctx context.Context) {
+		fmt.Println("may run:", ctx.Err() == nil)
+		close(shutdown)
+	}
 
 	elector, err := gocronredlock.NewElector(m, "billing")
 	if err != nil {
@@ -108,16 +116,14 @@ func ExampleElector() {
 	}
 	defer func() {
 		if err := elector.Shutdown(context.Background(), s); err != nil {
-			log.Fatal(err) // without closing the manager, which would release the lock of a running job
+			log.Fatal(err) // without closing the manager, which would release the lock if a job still runs
 		}
 	}()
 
-	done := make(chan struct{}, 1)
 	task := gocron.NewTask(func(ctx context.Context) {
 		ctx, cancel := elector.Context(ctx) // canceled if the lock is lost
 		defer cancel()
-		fmt.Println("may run:", ctx.Err() == nil)
-		done <- struct{}{}
+		writeReport(ctx)
 	})
 	_, err = s.NewJob(gocron.DurationJob(time.Hour), task,
 		gocron.WithName("report"), gocron.WithStartAt(gocron.WithStartImmediately()))
@@ -126,6 +132,6 @@ func ExampleElector() {
 		return
 	}
 	s.Start()
-	<-done
+	<-shutdown // such as a signal
 	// Output: may run: true
 }

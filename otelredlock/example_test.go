@@ -149,8 +149,8 @@ func Example_leaderAndJob() {
 	show("at the start")
 
 	job := recipes.Job{Manager: q.Manager, Name: "reminders", Period: time.Minute}
-	_, err = job.Run(ctx, func(context.Context, *redlock.Lock) error {
-		// Send the reminders here, and return early if that fails.
+	_, err = job.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+		// Send the reminders here, under this ctx, and return early if that fails.
 		lastSuccess.Store(time.Now().Unix())
 		return nil
 	})
@@ -159,10 +159,11 @@ func Example_leaderAndJob() {
 	}
 	campaign, stop := context.WithCancel(ctx)
 	defer stop()
-	err = election.Run(campaign, func(context.Context, *redlock.Lock) error {
+	err = election.Run(campaign, func(ctx context.Context, _ *redlock.Lock) error {
 		show("as the leader, after a run")
-		stop()
-		return nil
+		stop()       // as a signal would
+		<-ctx.Done() // do the leader's work until then
+		return ctx.Err()
 	})
 	log.Println("no longer a candidate:", err)
 	// Output:

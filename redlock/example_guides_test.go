@@ -198,7 +198,8 @@ func ExampleManager_Resume() {
 		log.Fatal(err)
 	}
 
-	token := "import-42" // stable across restarts and unique to this process
+	// The token must outlast a restart, and differ for each replica, or they resume each other's lock.
+	token := "import-42"
 	lock, err := m.TryLock(ctx, "import", redlock.WithToken(token))
 	if errors.Is(err, redlock.ErrAlreadyHeld) {
 		// The predecessor must have exited, or both hold the lock. A rolling update does not ensure that.
@@ -316,7 +317,8 @@ func Example_threeForms() {
 	}
 	fmt.Println("valid for", lock.Remaining()) // almost 10s
 	if err := m.Extend(ctx, lock, time.Minute); err != nil {
-		log.Fatal(err)
+		log.Println(err)
+		return // Close releases the lock
 	}
 	fmt.Println(m.IsLocked(ctx, "invoice:42")) // true if anyone holds it
 	if err := m.Unlock(ctx, lock); err != nil {

@@ -30,7 +30,9 @@ func ExampleManager_List() {
 		fmt.Println("list failed:", err)
 	}
 	for _, lock := range listing.Locks {
-		fmt.Println(lock.Resource, "is held by", lock.Owner, "for", lock.Remaining.Round(time.Minute))
+		if lock.Locked { // else it has only waiters, or keys on a minority
+			fmt.Println(lock.Resource, "is held by", lock.Owner, "for", lock.Remaining.Round(time.Minute))
+		}
 	}
 	for _, failure := range listing.Failed {
 		fmt.Println(failure)

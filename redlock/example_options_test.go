@@ -43,7 +43,11 @@ func ExampleWithNoExpiry() {
 		fmt.Println("acquire failed:", err)
 		return
 	}
-	defer lock.Unlock(ctx)
+	defer func() {
+		if err := lock.Unlock(ctx); err != nil {
+			log.Println("the lock may stay until an operator releases it:", err)
+		}
+	}()
 	fmt.Println(lock.Until().IsZero(), lock.Extend(ctx, 0))
 	// Output: true redlock: extend "migration": no expiry
 }

@@ -118,7 +118,7 @@ func ExampleManager_Lock() {
 	ctx, m := context.Background(), q.Manager
 
 	waiting, cancel := context.WithTimeout(ctx, 5*time.Second)
-	lock, err := m.Lock(waiting, "report") // waits up to 5s
+	lock, err := m.Lock(waiting, "report") // waits up to 5s; the lock is not renewed
 	cancel()                               // the context bounds the wait, not the lock
 	if err != nil {
 		fmt.Println(err)
@@ -197,8 +197,8 @@ func ExampleManager_Ping() {
 	if err := m.Ping(ctx); err != nil { // at start-up, and not as a readiness probe
 		log.Fatal(err) // for example, a wrong password, a replica or no quorum
 	}
-	fmt.Println("ready")
-	// Output: ready
+	fmt.Println("connected")
+	// Output: connected
 }
 
 func ExampleManager_Close() {

@@ -18,7 +18,8 @@ type ledger interface {
 	// is lost or maxPayment has passed, but it can still take effect while a retry has the lock.
 	Pay(ctx context.Context, invoice int) error
 
-	// SendReminders sends all that are due, so it makes up for a run that was interrupted.
+	// SendReminders sends all that are due, so it makes up for a run that was interrupted. A run
+	// has a deadline, so it must record each reminder that it has sent.
 	SendReminders(ctx context.Context) error
 }
 

@@ -32,11 +32,13 @@ func Example_aioredlockAfter() {
 		log.Fatal(err)
 	}
 	if err := m.Extend(ctx, lock, 0); err != nil { // 0 means the lock's own TTL
-		log.Fatal(err)
+		log.Println(err)
+		return // Close releases the lock
 	}
 	locked, err := m.IsLocked(ctx, "report")
 	if err != nil {
-		log.Fatal(err)
+		log.Println(err)
+		return
 	}
 	fmt.Println("locked:", locked, "valid:", lock.Valid())
 	if err := m.Unlock(ctx, lock); err != nil {
