@@ -51,6 +51,26 @@ func TestDoctor_ReplicaLogin(t *testing.T) {
 	}
 }
 
+// A replica with priority 0 is never promoted, so it needs no user for the services.
+func TestDoctor_ReplicaPriority(t *testing.T) {
+	t.Parallel()
+	program := buildCommand(t)
+	for _, kind := range servers.Flavors() {
+		t.Run(kind.Name, func(t *testing.T) {
+			t.Parallel()
+			d := newDeployment(t, kind, sentinelLayout)
+			d.start()
+			d.awaitHealthy()
+			replica := d.servers[2]
+			require.NoError(t, runCommand(t, replica, "ACL DELUSER locker").Err())
+			d.awaitWarning(program, "login is refused by the replica "+replica.Addr+"\n")
+
+			require.NoError(t, runCommand(t, replica, "CONFIG SET replica-priority 0").Err())
+			d.awaitClean(program)
+		})
+	}
+}
+
 // Doctor warns of a replica or a Sentinel that a Sentinel cannot reach, and names both.
 func TestDoctor_UnreachableMember(t *testing.T) {
 	t.Parallel()

@@ -18,13 +18,14 @@ import (
 // The login goes only to the addresses that the Sentinels or CLUSTER SLOTS name, where a failover would take it too.
 // Those of INFO replication are internal on a hosted service, and could belong to a stranger here.
 
-// checkSentinelLogins tries the login of n on the replicas that its Sentinels can reach. The others have a
-// warning already, and may have announced a wrong address.
+// checkSentinelLogins tries the login of n on the replicas that its Sentinels could promote. One that is down has
+// a warning already, and may have announced a wrong address.
 func checkSentinelLogins(ctx context.Context, n redlock.Node, sentinels []sentinel) verdict {
 	var addresses []string
 	for _, s := range sentinels {
 		for _, replica := range s.replicas {
-			if !hasFlag(replica, "s_down") {
+			promotable := !hasFlag(replica, "s_down") && replica["slave-priority"] != "0"
+			if promotable {
 				addresses = append(addresses, addressIn(replica))
 			}
 		}
