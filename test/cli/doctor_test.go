@@ -334,7 +334,7 @@ func TestDoctor_SpareReplica(t *testing.T) {
 	master := s.Groups[0].Servers[0]
 	master.StartReplica(t, master.Port, promptReplicas)
 	for nodes, warnings := range map[string]int{
-		node: 0, master.Addr: 0, node + "&replicas=2": 1, node + "&replicas=2" + others: 0,
+		node: 0, master.Addr: 1, node + "&replicas=2": 1, node + "&replicas=2" + others: 0,
 	} {
 		b.nodes = nodes
 		b.doctor(0, counts{"replicas warning": warnings})

@@ -32,7 +32,7 @@ type Message struct {
 	N         int      // the how manieth message in this direction, on all connections
 	Name      string   // the command in upper case; of a reply, the command that it answers
 	Args      []string // of a command, Name included; nil for a reply
-	Raw       []byte
+	Raw       []byte   // what is sent on, so a rule may overwrite its bytes
 }
 
 // readMessage reads exactly one value of RESP2 or RESP3 and returns its bytes.

@@ -29,6 +29,8 @@ var remedies = map[string]string{
 	"DENIED":      "set a password on the server, which is in protected mode",
 }
 
+const restoreReplicas = "restore the replicas and let them synchronize, or lower the node's replicas setting"
+
 // failure returns the verdict for err, with the fix for its error code if it has one.
 func failure(err error, otherwise string) verdict {
 	detail := describe(err)
@@ -40,6 +42,9 @@ func failure(err error, otherwise string) verdict {
 	}
 	if strings.Contains(detail, "is a load balancer") {
 		return verdict{Failed, detail, "list each master as a node of its own, at an address that leads only to it"}
+	}
+	if strings.Contains(detail, "the replicas did not acknowledge") {
+		return verdict{Failed, detail, restoreReplicas}
 	}
 	if isUnknownCommand(err) {
 		return verdict{Failed, detail, restoreCommands}
@@ -104,19 +109,31 @@ func encryption(n redlock.Node) verdict {
 	return verdict{}
 }
 
-// replicas returns the verdict on a node that one failed server can stop, or on a cluster that does not wait for
-// its replicas, or else the zero verdict. It is for the only node, because a quorum tolerates both.
-func (n *node) replicas() verdict {
+// These end the fixes for servers that a provider manages.
+const (
+	seeHostedPrimary  = `(see "One hosted primary" in docs/deployment.md)`
+	seeHostedServices = `(see "Hosted services" in docs/compatibility.md)`
+)
+
+// replicas returns the verdict on a node that one failed server can stop, or whose failover can cause two holders,
+// or else the zero verdict. It is for the only node, because a quorum tolerates both. [sentinels] judges a
+// failover by Sentinel.
+func (n *node) replicas(cfg redlock.Config) verdict {
 	required := n.config.Replicas
 	for _, s := range n.masters {
+		asynchronous := required == 0 && s.replicas() > 0
 		switch {
 		case required > 0 && s.replicas() == required:
 			detail := fmt.Sprintf("the master %s has no spare replica, so locking stops if it or a replica fails", s.address)
 			return verdict{Warning, detail, fmt.Sprintf("restore or add replicas until each master has %d", required+1)}
-		case required == 0 && s.replicas() > 0 && s.clustered():
+		case asynchronous && s.clustered():
 			const detail = "without replicas=1, a master that is cut off or fails over can cause two holders"
 			return verdict{Warning, detail, "run two replicas of each master, add replicas=1 to the node, and set ttl to 60s " +
 				`(see "Redis Cluster" in docs/deployment.md)`}
+		case asynchronous && len(n.config.Sentinels) == 0 && cfg.RestartGuard == 0:
+			const detail = "the master has a replica, and a failover can cause two holders if that replica lacks a lock"
+			return verdict{Warning, detail, "set restart_guard in every client, or accept a rare second holder " +
+				seeHostedPrimary}
 		}
 	}
 	return verdict{}
@@ -130,9 +147,9 @@ func (s server) role(n redlock.Node) verdict {
 		return notReported("role")
 	case s.info["role"] != "master":
 		return verdict{Failed, "the server is a replica", "list its master instead, or run REPLICAOF NO ONE"}
-	case s.replicas() < n.Replicas:
+	case s.info["connected_slaves"] != "" && s.replicas() < n.Replicas:
 		detail := fmt.Sprintf("%d of %d required replicas are connected and synchronized", s.replicas(), n.Replicas)
-		return verdict{Failed, detail, "restore the replicas and let them synchronize, or lower the node's replicas setting"}
+		return verdict{Failed, detail, restoreReplicas}
 	}
 	return ok("master")
 }
@@ -168,7 +185,8 @@ const applySetting = "with CONFIG SET, here and on any replicas, " +
 	"and save that with CONFIG REWRITE or in the arguments of the next start"
 
 func (s server) eviction() verdict {
-	const fix = "set maxmemory-policy noeviction " + applySetting
+	const fix = "set maxmemory-policy noeviction " + applySetting +
+		"; on a hosted service, set that policy in the provider's settings"
 	switch policy := s.info["maxmemory_policy"]; {
 	case policy == "":
 		return notReported("maxmemory_policy")
@@ -201,8 +219,12 @@ func (s server) persistence(cfg redlock.Config) verdict {
 		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
 	}
 	var orGuard string
+	ifHosted := "; on a hosted service, choose durable writes in the provider's settings if it offers them " +
+		seeHostedServices
 	if !s.clustered() {
 		orGuard = "; alternatively, set restart_guard in every client"
+		ifHosted = "; on a hosted service without appendfsync, use restart_guard or accept a rare second holder " +
+			seeHostedPrimary
 	}
 	switch {
 	case s.rewriteUnfinished() && s.info["aof_last_bgrewrite_status"] == "err":
@@ -217,14 +239,14 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	case s.info["aof_enabled"] == "":
 		return notReported("aof_enabled")
 	case s.info["aof_enabled"] == "0":
-		return verdict{Warning, "a restart can lose held locks (appendonly no)", fix + orGuard}
+		return verdict{Warning, "a restart can lose held locks (appendonly no)", fix + orGuard + ifHosted}
 	case s.defaultRefused:
 		const detail = `a restart can lose held locks, because the user "default" may not write them`
 		return verdict{Warning, detail, grantDefault + orGuard}
 	case s.appendfsync == "":
-		return verdict{Unknown, "appendonly is on, but CONFIG GET is denied", "verify that appendfsync is always"}
+		return verdict{Unknown, "appendonly is on, but CONFIG GET is denied", "verify that appendfsync is always" + ifHosted}
 	case s.appendfsync != "always":
-		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix + orGuard}
+		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix + orGuard + ifHosted}
 	}
 	return ok("appendfsync always")
 }

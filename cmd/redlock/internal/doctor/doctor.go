@@ -47,7 +47,7 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 		all.add(name, "", "failover", n.logins)
 		all.add(name, "", "encryption", encryption(n.config))
 		if len(nodes) == 1 {
-			all.add(name, "", "replicas", n.replicas())
+			all.add(name, "", "replicas", n.replicas(cfg))
 		}
 		all.add(name, "", "permissions", n.permissions)
 		all.add(name, "", "quarantine", n.quarantine)

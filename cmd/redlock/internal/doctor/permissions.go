@@ -79,7 +79,8 @@ func (n *node) checkGuard(ctx context.Context, cfg redlock.Config) {
 	case strings.Contains(detail, "the TTL exceeds"):
 		n.permissions = verdict{Failed, detail, `follow "Raising the guard" in docs/operations.md`}
 	default:
-		n.permissions = failure(err, "grant +eval +info ~redlock:{fence} +hget +hmget +hset +time")
+		n.permissions = failure(err, "grant +eval +info ~redlock:{fence} +hget +hmget +hset +time; "+
+			"if the user has these permissions, the server may not support restart_guard "+seeHostedServices)
 	}
 }
 

@@ -67,7 +67,7 @@ func measure(ctx context.Context, client redis.UniversalClient, limit time.Durat
 	return times[pings/2], nil
 }
 
-// replicas returns how many replicas can acknowledge a write, or 0 if INFO is denied. One that is still
+// replicas returns how many replicas can acknowledge a write, or 0 if INFO does not say. One that is still
 // synchronizing cannot. A server that does not report their states is trusted.
 func (s server) replicas() int {
 	n, _ := strconv.Atoi(s.info["connected_slaves"])
