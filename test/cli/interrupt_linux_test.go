@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -14,16 +15,17 @@ import (
 
 // Ctrl-C during these tests leaves no process behind. The test interrupts a second instance of itself.
 func TestInterrupt(t *testing.T) {
-	const inner = "REDLOCK_TEST_INTERRUPTED"
-	if os.Getenv(inner) != "" {
+	if os.Getenv(builtCommand) != "" {
 		p := newBed(t, 1).start("redlock run --ttl 1h job -- sh -c 'echo ready; exec sleep 60'")
 		p.expect("ready")
 		fmt.Println("holding")
 		p.wait(0)
 		return
 	}
+	dir := t.TempDir() // the second instance removes its binDir
+	require.NoError(t, os.Symlink(filepath.Join(binDir, "redlock"), filepath.Join(dir, "redlock")))
 	tests := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestInterrupt$")
-	tests.Env = append(os.Environ(), inner+"=1", "TMPDIR="+t.TempDir())
+	tests.Env = append(os.Environ(), builtCommand+"="+dir, "TMPDIR="+t.TempDir())
 	output, err := tests.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, tests.Start())

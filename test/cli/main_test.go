@@ -30,12 +30,20 @@ const (
 
 	// shortTTL is for the tests that must outlast a TTL.
 	shortTTL = 5 * time.Second
+
+	// builtCommand is the variable in which a second instance of these tests gets its binDir.
+	builtCommand = "REDLOCK_TEST_BUILT_COMMAND"
 )
 
 var binDir string // contains the command
 
 func TestMain(m *testing.M) {
 	logging.Disable()
+	binDir = os.Getenv(builtCommand)
+	if binDir != "" {
+		cleanUpOnInterrupt()
+		os.Exit(m.Run())
+	}
 	os.Exit(buildAndRun(m))
 }
 
