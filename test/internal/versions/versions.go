@@ -39,6 +39,7 @@ const (
 	WithQuorumRule   = "7c822229054abd779968f422d20c91d61074233d" // only a failed majority counts as a quorum failure
 	WithShortErrors  = "0d2a0f1e26856fca8ff0fd731f58a06b604dec26" // a group's error shows only its first failures
 	WithDeployFiles  = "dfb022f28558f074120786267d13997c5119f651" // and scripts that are safe to replay from a file
+	WithLoginChecks  = "bcf4947af4712898f0ecdee66fefefd1c5a500ee" // doctor tries the login on the replicas
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -69,6 +70,7 @@ var Releases = []Release{
 	{WithQuorumRule, "55a24b7a"},
 	{WithShortErrors, "55a24b7a"},
 	{WithDeployFiles, "96ab4cb7"},
+	{WithLoginChecks, "96ab4cb7"},
 }
 
 // Current is the version of the working tree.
