@@ -140,7 +140,8 @@ func startHostedPrimary(t *testing.T, cfg redlock.Config, node nodeAt) *hostedPr
 	h.holder = h.connect(node(t, h.holderRoute.Addr))
 	h.rival = h.connect(node(t, h.endpoint.Addr))
 	if cfg.RestartGuard > 0 {
-		require.NoError(t, h.holder.Admit(t.Context()))
+		// Admit passes over a server that is so new that it may have started after the call.
+		require.Eventually(t, func() error { return h.holder.Admit(t.Context()) })
 	}
 	return h
 }
