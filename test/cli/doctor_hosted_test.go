@@ -33,8 +33,9 @@ func TestDoctor_HostedPrimary(t *testing.T) {
 			b.admit()
 			b.doctor(0, counts{"replicas warning": 0, "persistence ok": 1}, "--config guard.yaml")
 
-			primary.StartReplica(t, primary.Port, options)
 			b.nodes += "?replicas=1"
+			b.requireFix(b.run("redlock doctor", 0), "no spare", "do not set replicas")
+			primary.StartReplica(t, primary.Port, options)
 			b.doctor(0, counts{"replicas warning": 0})
 		})
 	}

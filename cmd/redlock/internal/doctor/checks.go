@@ -109,8 +109,10 @@ func encryption(n redlock.Node) verdict {
 	return verdict{}
 }
 
-// These end the fixes for servers that a provider manages.
+// These are parts of the fixes that need no access to a server's settings.
 const (
+	setGuard          = "set restart_guard to the longest TTL in every process"
+	guardOrAccept     = setGuard + ", or accept a rare second holder " + seeHostedPrimary
 	seeHostedPrimary  = `(see "One hosted primary" in docs/deployment.md)`
 	seeHostedServices = `(see "Hosted services" in docs/compatibility.md)`
 )
@@ -120,20 +122,24 @@ const (
 // failover by Sentinel.
 func (n *node) replicas(cfg redlock.Config) verdict {
 	required := n.config.Replicas
+	plainAddress := len(n.config.Sentinels) == 0 && !n.clustered()
 	for _, s := range n.masters {
 		asynchronous := required == 0 && s.replicas() > 0
 		switch {
 		case required > 0 && s.replicas() == required:
 			detail := fmt.Sprintf("the master %s has no spare replica, so locking stops if it or a replica fails", s.address)
-			return verdict{Warning, detail, fmt.Sprintf("restore or add replicas until each master has %d", required+1)}
+			fix := fmt.Sprintf("restore or add replicas until each master has %d", required+1)
+			if plainAddress {
+				fix += "; if a hosted service has only one, do not set replicas " + seeHostedPrimary
+			}
+			return verdict{Warning, detail, fix}
 		case asynchronous && s.clustered():
 			const detail = "without replicas=1, a master that is cut off or fails over can cause two holders"
 			return verdict{Warning, detail, "run two replicas of each master, add replicas=1 to the node, and set ttl to 60s " +
 				`(see "Redis Cluster" in docs/deployment.md)`}
-		case asynchronous && len(n.config.Sentinels) == 0 && cfg.RestartGuard == 0:
+		case asynchronous && plainAddress && cfg.RestartGuard == 0:
 			const detail = "the master has a replica, and a failover can cause two holders if that replica lacks a lock"
-			return verdict{Warning, detail, "set restart_guard in every client, or accept a rare second holder " +
-				seeHostedPrimary}
+			return verdict{Warning, detail, guardOrAccept}
 		}
 	}
 	return verdict{}
@@ -219,12 +225,11 @@ func (s server) persistence(cfg redlock.Config) verdict {
 		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
 	}
 	var orGuard string
-	ifHosted := "; on a hosted service, choose durable writes in the provider's settings if it offers them " +
+	alternative := "; on a hosted service, choose durable writes in the provider's settings if it offers them " +
 		seeHostedServices
 	if !s.clustered() {
-		orGuard = "; alternatively, set restart_guard in every client"
-		ifHosted = "; on a hosted service without appendfsync, use restart_guard or accept a rare second holder " +
-			seeHostedPrimary
+		orGuard = "; alternatively, " + setGuard
+		alternative = "; alternatively, or on a hosted service, " + guardOrAccept
 	}
 	switch {
 	case s.rewriteUnfinished() && s.info["aof_last_bgrewrite_status"] == "err":
@@ -239,14 +244,14 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	case s.info["aof_enabled"] == "":
 		return notReported("aof_enabled")
 	case s.info["aof_enabled"] == "0":
-		return verdict{Warning, "a restart can lose held locks (appendonly no)", fix + orGuard + ifHosted}
+		return verdict{Warning, "a restart can lose held locks (appendonly no)", fix + alternative}
 	case s.defaultRefused:
 		const detail = `a restart can lose held locks, because the user "default" may not write them`
 		return verdict{Warning, detail, grantDefault + orGuard}
 	case s.appendfsync == "":
-		return verdict{Unknown, "appendonly is on, but CONFIG GET is denied", "verify that appendfsync is always" + ifHosted}
+		return verdict{Unknown, "appendonly is on, but CONFIG GET is denied", "verify that appendfsync is always" + alternative}
 	case s.appendfsync != "always":
-		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix + orGuard + ifHosted}
+		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix + alternative}
 	}
 	return ok("appendfsync always")
 }
