@@ -1,5 +1,9 @@
 # Alerting rules for the metrics of otelredlock. Add this file to the rule_files of Prometheus.
 #
+# A process that exits after a loss is not scraped again, so alert on its error or its log. If every caller's deadline
+# is under one second, slow replies or a full connection pool may raise no alert, and missing replicas only a warning.
+# For a failed shard of a cluster, the cause is only in the errors of the calls, and not in the log.
+#
 # Each rule on a counter has two parts. The first finds an increase between two samples of the last 5 minutes. It
 # misses an incident before the first scrape of a process or of a node, and one during a gap in the scrapes. The second
 # part finds those, by comparing the counter with its last sample before the 5 minutes. If there is none in the hour

@@ -51,6 +51,10 @@
 // global provider before the Manager's first call. A later one misses the first
 // state of each node, whose status can then be -1.
 //
+// A wait is recorded only when it ends, so a stuck holder does not show unless
+// [redlock.WithMaxHold] ends its lock. The wait of an election's standby counts
+// as an acquisition, and so raises the time to acquire.
+//
 // # Outcomes
 //
 // On metrics and spans, the attribute redlock.outcome records the result of a
@@ -94,4 +98,8 @@
 //
 // In this package's directory, dashboard.json is a Grafana dashboard, and alerts.yml
 // has alerting rules for Prometheus. Both use the Prometheus names of these metrics.
+//
+// Give the meter provider the exporter of [go.opentelemetry.io/otel/exporters/prometheus] as its reader, and
+// serve promhttp.Handler. Give Grafana's data source the real scrape interval, or the panels with rates can be
+// empty.
 package otelredlock

@@ -100,6 +100,9 @@ func ExampleHooks_ownHook() {
 
 // The hooks cannot know that an election should have a leader, or that a job is
 // due. These two gauges show both, and docs/guide.md has an alerting rule for each.
+//
+// Both rules also fire if no process is running, and the job's rule if the job has never succeeded. The range
+// in that rule keeps the last success of a process that has since restarted.
 func Example_leaderAndJob() {
 	// Setup: three in-memory nodes, and a reader that collects in memory.
 	ctx := context.Background()

@@ -38,6 +38,8 @@ func (g *Group) members() []*redlock.Lock {
 // calls gets a free set. That takes a round trip for each, and about 30 in all for 1,000 resources. Calls with
 // larger sets can still all fail with [redlock.ErrTaken], and so can calls that limit their attempts instead of
 // their wait, as with WithAttempts(1).
+//
+// Let the busiest name sort first, so that a caller holds nothing else while it waits for that one.
 func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts ...redlock.LockOption) (*Group, error) {
 	if len(resources) == 0 {
 		return nil, invalid("resources", "must not be empty")

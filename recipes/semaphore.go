@@ -20,7 +20,8 @@ type Semaphore struct {
 	permits int
 }
 
-// NewSemaphore returns a semaphore with 1 to 1024 permits. All its users must give the same n.
+// NewSemaphore returns a semaphore with 1 to 1024 permits. All its users must give the same n. A mismatch is
+// not detected, and the largest number then applies.
 func NewSemaphore(m *redlock.Manager, name string, n int) (*Semaphore, error) {
 	if name == "" {
 		return nil, invalid("name", "must not be empty")
@@ -43,7 +44,8 @@ func (s *Semaphore) Acquire(ctx context.Context, opts ...redlock.LockOption) (*r
 	return s.m.Lock(ctx, s.name, withOptions(opts, redlock.WithAutoRenew(), redlock.WithPermits(s.permits))...)
 }
 
-// Do is like [redlock.Manager.Do] for a permit.
+// Do is like [redlock.Manager.Do] for a permit. A nested call acquires another permit, so if every holder
+// makes one, they deadlock.
 func (s *Semaphore) Do(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) error {

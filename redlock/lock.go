@@ -14,6 +14,8 @@ import (
 // no I/O. It is safe for concurrent use, and must not be copied.
 //
 // A nil or zero Lock, as a mock may return it, has ended: it is not valid, and returns [ErrNotHeld].
+//
+// A Lock cannot be encoded: its JSON is an empty object. Send [Lock.Token] instead.
 type Lock struct {
 	m      *Manager
 	record *node.Record // what the nodes store

@@ -37,6 +37,9 @@ import (
 // framework may reuse them. Names and tokens in locks, events, results and errors are copies. There are three
 // exceptions: [Lock.Context] uses its parent until the lock ends, and the value of [WithCarry] and the
 // arguments of a constructor, such as [New] or [ParseNodes], are kept as they are.
+//
+// With fasthttp's own request context, pass context.WithoutCancel(ctx), because the server's Shutdown cancels
+// that context and races with derived ones.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
 	log       *slog.Logger
@@ -74,7 +77,7 @@ type Manager struct {
 // nodes replies.
 //
 // The error matches [ErrTaken] if the resource is held, and [ErrNoQuorum] if too few nodes replied.
-// Locks are not reentrant: see [ErrAlreadyHeld].
+// Locks are not reentrant: see [ErrAlreadyHeld]. A resource has 1 to 1,024 bytes.
 func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption) (*Lock, error) {
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).wait)
 }
@@ -143,7 +146,8 @@ func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, e
 //
 // Ping is for start-up, and not for a readiness probe. It fails while one node of three is a replica, although
 // locking works, and it passes on a server that is out of memory or lacks its replicas. To probe, call
-// [Manager.TryLock] and Unlock for a resource that is named after the process, and count [ErrTaken] as ready.
+// [Manager.TryLock] and Unlock for a resource that is named after the process, and count [ErrTaken] as ready,
+// because two probes can overlap. On a cluster, that tests only the shard of that resource.
 func (m *Manager) Ping(ctx context.Context) error {
 	if err := m.begin(); err != nil {
 		return err

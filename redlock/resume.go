@@ -25,6 +25,9 @@ import (
 //
 // The error matches [ErrNotHeld] if no majority has the lock, [ErrExpired] if too little of its
 // TTL remains, [ErrAlreadyHeld] if this manager holds it, and [ErrNoQuorum] if too few nodes replied.
+//
+// To recover a lock after a crash, store its token when you acquire it. Without WithTTL, extensions use this
+// manager's TTL, so Extend(ctx, 0) may add nothing to a lock that was acquired for longer.
 func (m *Manager) Resume(ctx context.Context, resource, token string, opts ...LockOption) (*Lock, error) {
 	withToken := appendOption(opts, func(o *lockOptions) {
 		o.check.that(o.token == "", "token", "Resume takes the token as an argument; remove WithToken")

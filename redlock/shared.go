@@ -14,7 +14,8 @@ import (
 // while a writer does, which is a lock without this option. Each reader has its own validity and renewal.
 //
 // Readers and writers are served in the order of their arrival, and consecutive readers enter together.
-// A new reader is refused while a writer waits, by [Manager.TryLock] too.
+// A new reader is refused while a writer waits, by [Manager.TryLock] too, so that readers cannot
+// starve writers.
 //
 // A reader must not acquire the resource again, in either mode: it would wait for a writer that waits for
 // it. That is detected only under the holder's context; see [ErrAlreadyHeld].

@@ -39,4 +39,17 @@
 //
 // Outside a bubble the nodes use real time. With automatic renewal, a holder
 // detects a lost lock within a third of the TTL.
+//
+// # Miniredis
+//
+// Tests can also use [github.com/alicebob/miniredis/v2]: pass its address to [redlock.Open]. Time does not
+// pass on that server, so a key expires only when you call FastForward. The holder does not notice that until
+// it next contacts the server.
+//
+// To expire one reader among several, also call SetTime. After Restart, acquire with [redlock.WithWait],
+// because the manager needs a moment to reconnect. miniredis cannot hang, fail over or check an ACL. It has no
+// replication either, so leave the settings RestartGuard and Replicas unset. On a 32-bit system, it truncates
+// fencing tokens, and refuses a TTL or a retention of 25 days or more.
+//
+// In a synctest bubble, use this package, because miniredis's Dial cannot connect: its pipe has no buffer.
 package redlocktest

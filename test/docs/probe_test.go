@@ -11,7 +11,7 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// probe is the readiness probe that the guide advises.
+// probe is the readiness probe that the documentation of Ping advises.
 func probe(ctx context.Context, m *redlock.Manager) error {
 	lock, err := m.TryLock(ctx, "probe:web-1:815")
 	if errors.Is(err, redlock.ErrTaken) {
