@@ -65,7 +65,8 @@ type Job struct {
 	// weeks on Monday. Run requires it. Jobs with one Name and different periods have separate runs.
 	//
 	// Run rejects a period that probably lacks its unit, such as 3600 or 86400000. Not every such number is caught.
-	// RunAt and RunKey take any period literally.
+	// RunAt and RunKey take any period literally, so 3600 means 3.6µs to them. RunAt then starts a separate run for
+	// each scheduled time, and RunKey remembers a key for only an hour by default.
 	Period time.Duration
 
 	// Retention is how long a run is remembered, from the end of its period or from the first use of

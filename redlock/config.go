@@ -26,15 +26,14 @@ const (
 //
 // Each duration needs its unit, as in 30*time.Second. [New] rejects a TTL below 100µs. If another positive
 // duration is so short, but is otherwise valid, New logs a warning; see [WithLogger].
+// The arguments of [WithWait] and [Lock.ExtendBy] are not checked for a unit.
 //
 // A Config can be decoded from JSON or YAML, with the field names in snake case (node_timeout) and
 // durations as for [ParseDuration]. Printing or encoding it omits credentials.
 //
-// Any decoder that fills the fields by itself bypasses that decoding: a TOML package, the Unmarshal methods of viper
-// and koanf, and yaml.v3 for a field with the tag yaml:",inline". It can silently drop settings such as key_prefix,
-// restart_guard and ssl, reject URIs, and read "margin: 2" as 2ns. In YAML, give the Config a key of its own.
-// Otherwise decode the section into a map, encode that as JSON, and decode the result, as in the example "Loader".
-// With viper, take the map from v.AllSettings()["locks"], because Get ignores overrides from the environment.
+// A decoder that fills the fields by itself, as TOML packages, viper, koanf and the tag yaml:",inline" do, can
+// silently drop settings such as key_prefix. The example "Loader" and "Other decoders" in docs/configuration.md
+// show what to do instead.
 type Config struct {
 	// Nodes are the independent servers that vote. A lock needs more than half of them, so an odd
 	// number is best. If Nodes is nil, the default is redis://localhost:6379, and New logs a
@@ -46,12 +45,19 @@ type Config struct {
 	TTL time.Duration
 
 	// NodeTimeout, if set, limits a call's wait for a node's reply, including any time spent connecting.
-	// An automatic renewal still accepts a later reply, unless Extend or ExtendBy waits for that
-	// renewal, or the lock needs a repair or a retry on the other nodes.
+	// It is best left unset.
 	//
 	// By default, a call waits for a majority for half the lock's TTL, at most 2s, and then for the
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no
 	// majority replies, it waits up to [Node.ConnectTimeout] for working connections, and retries once.
+	//
+	// If it is set, neither a call nor the release of Do waits for a restart, unless the only node is an existing
+	// client. [Node.Replicas] must acknowledge each write within three quarters of the timeout. An unresponsive
+	// connection is replaced after four times the timeout, or a second if that is longer.
+	//
+	// An automatic renewal accepts later replies, so a lock can survive while calls time out. A call of Extend or
+	// ExtendBy ends such an overdue renewal, however. While replies are slow, frequent extensions can therefore
+	// make a renewed lock expire.
 	NodeTimeout time.Duration
 
 	// RetryDelayMin and RetryDelayMax bound the random backoff of a waiting Lock call that
@@ -284,6 +290,9 @@ func ParseDuration(text string) (time.Duration, error) {
 // unknown key is an error, as are null for nodes, a second nodes key and any
 // key repeated with a different value. All errors are of type
 // [*ConfigError] and leave c unchanged.
+//
+// A document may be up to 1 MiB long. A key_prefix with a variable, quotation marks or an invisible character
+// is refused as a likely mistake. To keep such a prefix, set it in Go.
 func (c *Config) UnmarshalJSON(data []byte) error {
 	value, err := settings.DecodeJSON(data, "config")
 	if err != nil {
@@ -293,6 +302,9 @@ func (c *Config) UnmarshalJSON(data []byte) error {
 }
 
 // UnmarshalYAML decodes a YAML mapping by the rules of [Config.UnmarshalJSON].
+//
+// Accept untrusted configuration only as JSON, because a YAML package can use much time and memory before the
+// library sees the document.
 func (c *Config) UnmarshalYAML(unmarshal func(any) error) error {
 	value, err := settings.Decode(unmarshal, "config")
 	if err != nil {

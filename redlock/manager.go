@@ -40,6 +40,9 @@ import (
 //
 // With fasthttp's own request context, pass context.WithoutCancel(ctx), because the server's Shutdown cancels
 // that context and races with derived ones.
+//
+// A Manager runs up to 2,048 acquisitions and queries at a time, and as many extensions and releases. Further
+// calls wait, which does not count toward their timeouts. Renewals are exempt from this concurrency limit.
 type Manager struct {
 	cfg       *Config // a pointer, so that package fmt cannot reveal credentials
 	log       *slog.Logger
@@ -78,6 +81,10 @@ type Manager struct {
 //
 // The error matches [ErrTaken] if the resource is held, and [ErrNoQuorum] if too few nodes replied.
 // Locks are not reentrant: see [ErrAlreadyHeld]. A resource has 1 to 1,024 bytes.
+//
+// In an outage, an attempt takes up to 4s by default, or 6s if a majority reconnects and then stops responding
+// again. A caller that was already waiting can take 2s more. Until the manager has noticed the outage, the
+// error can still match ErrTaken because of an earlier reply.
 func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption) (*Lock, error) {
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).wait)
 }
@@ -112,6 +119,10 @@ func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) err
 // replies show that the lock had been lost, and [ErrNoQuorum] if too few nodes replied. After
 // ErrNoQuorum, another call sends the release again. After ErrLost, it returns ErrLost again. In every
 // other case in which the lock has already ended, Unlock returns [Lock.Err] without I/O.
+//
+// Unlock can outlast ctx by 250ms for each of two requests: the release, and the notification of the next
+// waiter. For a lock from [WithToken], there can be four requests. With [Config.NodeTimeout], Unlock ignores a
+// ctx that was done before the call, and each request can take that timeout.
 func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 	if err := m.beginFor(lock); err != nil {
 		return err

@@ -78,8 +78,15 @@ type Node struct {
 	// Replicas to 1. Behind Sentinel, use the guard too.
 	Replicas int
 
-	ConnectTimeout time.Duration // limits dialing plus authentication. Defaults to 2s.
-	ClientName     string        // connection name shown by CLIENT LIST
+	// ConnectTimeout limits dialing plus authentication. Defaults to 2s.
+	//
+	// Each second that you add also delays the failure of an attempt on an unresponsive
+	// server by a second. If a host name has two addresses of the same IP version, and
+	// the first is unresponsive, the second is tried only with a timeout above 2s, such
+	// as 3s, because Go gives each address at least 2s.
+	ConnectTimeout time.Duration
+
+	ClientName string // connection name shown by CLIENT LIST
 
 	// Client is an existing client; see [Client]. It excludes all other fields
 	// except Replicas and ConnectTimeout.
@@ -101,7 +108,9 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // AutoPipeliner.
 //
 // Commands are sent in pipelines, and no connection is reserved. A hook that
-// rewrites keys must treat EVAL and EVALSHA alike. On a cluster, use
+// rewrites keys must be the same
+// in every process, and must rewrite all keys of both EVAL and EVALSHA. Hooks do not receive the caller's
+// context, and must not repeat commands. On a cluster, use
 // [Config.KeyPrefix] instead of such a hook.
 //
 // A wrapper that hides its client in a field can lock too, but the Manager cannot
@@ -110,7 +119,21 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A ClusterSlots function must be safe for concurrent use. A client that uses one
 // to shard keys over standalone servers is safe only while no slot moves without
-// its keys. In a quorum, it loses its vote in most extensions.
+// its keys. In a quorum, it loses its vote in most extensions. With Replicas, it is refused.
+//
+// Calls wait while the pool is full or the client's Limiter refuses them. With a PipelinePoolSize of -1,
+// renewals share the pool with your own commands, so blocking commands such as BLPOP must leave a connection
+// free.
+//
+// A cluster client that asks an unresponsive member for the new master waits for its ReadTimeout, which is 5s
+// by default, and forever with -1. Allow for that in the TTL, or use a URI.
+//
+// With TLS or on Windows, go-redis does not notice that the server has closed an idle connection. With
+// [Config.NodeTimeout], the next TryLock or release then fails. A ConnMaxIdleTime below the server's idle
+// timeout prevents that.
+//
+// A Manager for each request works on a shared client, but is slower than one for the process. Close it, or it
+// keeps dialing a server that is down until it is garbage collected.
 func Client(client redis.UniversalClient) Node {
 	if client == nil {
 		client = (*redis.Client)(nil) // a typed nil, so that New reports a nil client
@@ -147,6 +170,8 @@ func Client(client redis.UniversalClient) Node {
 //
 // An unknown, empty or repeated setting is an error. All errors are of type
 // [*ConfigError].
+//
+// A number in dial_timeout always means seconds, as in go-redis.
 func ParseNode(uri string) (Node, error) {
 	n, err := settings.ParseNode(uri, "node")
 	return Node(n), configError(err)
@@ -184,6 +209,9 @@ func ParseNode(uri string) (Node, error) {
 // If master is set, host and port are the address of a Sentinel.
 //
 // All errors are of type [*ConfigError], with a Field such as nodes[2].port.
+//
+// The key skip_verify turns verification off, whatever ssl_cert_reqs says. A program that replaces the
+// Certificates of a node with ssl_certfile must also set TLSConfig.GetClientCertificate to nil.
 func ParseNodes(v any) ([]Node, error) {
 	parsed, err := settings.ParseNodes(v)
 	return nodesOf(parsed), configError(err)
