@@ -51,12 +51,21 @@ const (
 // After an error without a run, a later trigger can still start it. The exception is a caller that
 // loses the nodes, is canceled or closes its manager while it records the run: as after a crash, the
 // others may take the run for started. Its error then names the key to release.
+// The default TTL is 10s, or [redlock.Config.TTL] if that is longer. A period limits it to a quarter of that
+// period, but not to less than 250ms. A crash does not block the next run as long as the TTL is less than half
+// the period.
 //
-// The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says.
-// By default they wait until the lock of a crashed run would have expired: one and a half TTLs, and half
-// the period at most. They always wait for at least a second. The TTL defaults as for [Once.Do], or
-// to [redlock.Config.TTL] without a period. The wait ignores a fallback and [redlock.WithTTL], unless
-// the earlier run's lock lasts longer.
+// The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says. By default
+// they wait until the lock of a crashed run would have expired. That is 1.5 times the default TTL, or 1.5 times the
+// remaining time of the earlier run's lock if that is longer, but at most half the period. They always wait for at
+// least a second.
+//
+// In three cases, the lock gets Config.TTL in place of the default TTL. Like [redlock.WithTTL], they do not change
+// the default wait:
+//
+//   - The job has no period.
+//   - The manager's RestartGuard or RenewInterval does not allow the default TTL.
+//   - The manager's Margin is more than half of the default TTL, and Config.TTL would leave more validity.
 type Job struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs

@@ -42,10 +42,7 @@ type Once struct {
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
 //
-// The TTL defaults to a quarter of the period. That is raised to 250ms, and limited to the longer of 10s and
-// [redlock.Config.TTL]. It is Config.TTL instead if the manager's RestartGuard or RenewInterval rules that out,
-// or if its Margin takes more than half of it and Config.TTL is longer. A crash does not block the next period
-// as long as the TTL is less than half the period.
+// The TTL defaults as for a [Job]. A restart quarantine counts as an outage.
 func (o Once) Do(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
