@@ -14,6 +14,13 @@ const maxPermits = 1024
 // unsafe: with two permits on the nodes A, B and C, three holders could have AB, BC and AC.
 //
 // Fencing tokens are ordered only for each permit.
+//
+// On an existing client or a cluster, a waiter can get a released permit about 40ms later than otherwise.
+//
+// Keep a large semaphore off a cluster. To find a free permit there, the first waiter sends one command per
+// permit, at up to 5,000 a second. With 1,000 permits, a released one can therefore stay unused for 200ms.
+// Without the ACL permissions for the queue and its channels, every manager with waiters causes that load, and
+// gets only one permit every 200ms.
 type Semaphore struct {
 	m       *redlock.Manager
 	name    string

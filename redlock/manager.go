@@ -85,6 +85,10 @@ type Manager struct {
 // In an outage, an attempt takes up to 4s by default, or 6s if a majority reconnects and then stops responding
 // again. A caller that was already waiting can take 2s more. Until the manager has noticed the outage, the
 // error can still match ErrTaken because of an earlier reply.
+//
+// If simultaneous callers split the votes of the near nodes, they wait for a distant node to decide. After
+// repeated splits, a caller backs off for up to 4s. That can cost recipes.DoAll, polling waiters and calls
+// with short deadlines most of their throughput.
 func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption) (*Lock, error) {
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).wait)
 }
@@ -105,6 +109,10 @@ func (m *Manager) TryLock(ctx context.Context, resource string, opts ...LockOpti
 // If the lock has already ended, Extend returns [Lock.Err] without I/O. If a majority of the nodes
 // no longer has the lock, it ends with [ErrLost]. After any other error, such as [ErrNoQuorum],
 // its validity is unchanged. For a lock without expiry, Extend returns [ErrNoExpiry].
+//
+// If only a node that is reconnecting can show whether the lock is still held, Extend waits for that node
+// before it repairs the others. A call with a short deadline can fail with ErrNoQuorum meanwhile, and should
+// be retried.
 func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) error {
 	if ttl < 0 {
 		return configErrorf("ttl", "expected 0 (the lock's own TTL) or more, got %v", ttl)

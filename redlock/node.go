@@ -21,6 +21,11 @@ import (
 // Credentials are omitted when a Node is printed, logged or encoded. The
 // exception is a Node in an unexported field of another struct, which package
 // fmt prints without calling its methods.
+//
+// The manager follows a new master by asking the Sentinels every second, or by looking up the host name every
+// 5 seconds. That lookup does not help with a virtual IP or a Kubernetes service, which keep their address,
+// nor with a Client, a Cluster or a Dialer. While a Client reaches both masters, it may be mistaken for a load
+// balancer, and lose its vote.
 type Node struct {
 	Host   string // host name, IPv4 address, or IPv6 address without brackets
 	Port   int    // Defaults to 6379.
@@ -65,6 +70,13 @@ type Node struct {
 	// 6379. The whole cluster has one vote. It cannot be combined with DB, the
 	// Sentinel fields or [Config.RestartGuard]. A Host that turns out to be a
 	// member of a cluster is used as its only seed.
+	//
+	// While a slot migrates, an acquisition there with [WithFence] or [WithShared], which need several keys, is
+	// retried for about 3s and then fails. A longer [WithWait] extends that.
+	//
+	// An unresponsive master can make the locks of a healthy master expire in two cases: while a slot migrates to
+	// the unresponsive one, and if a wrapper hides your cluster client in a field instead of embedding it. In the
+	// first seconds, thousands of calls for that master can also exhaust the concurrency limit of the [Manager].
 	Cluster []string
 
 	// Replicas is the number of replicas that must acknowledge a write (WAIT)

@@ -22,6 +22,9 @@ import (
 //
 // It cannot be combined with [WithFence], [WithPermits], [WithToken] or [WithNoExpiry], or passed to
 // [Manager.Resume].
+//
+// If readers and a writer can reach different nodes, the readers may not see the writer in the queue, and can
+// starve it.
 func WithShared() LockOption { return sharedOption{} }
 
 // All values of sharedOption are equal, so that the recipes can look for it among their options.

@@ -65,12 +65,8 @@ func (a *changingAddress) passToCache() {
 
 // withAdvisedLogin is withChangingAddress with the ACL user and the URI that the manual advises.
 func withAdvisedLogin(t *testing.T, test func(*testing.T, *changingAddress)) {
-	login := regexp.MustCompile(`redis://\S+@`).FindString(addressAdvice(t))
+	login := regexp.MustCompile(`redis://\S+@`).FindString(section(t, "docs/deployment.md", "Addresses that change").Text)
 	withChangingAddress(t, servers.Options{Users: []string{documentedACL(t)}}, login, test)
-}
-
-func addressAdvice(t *testing.T) string {
-	return section(t, "docs/deployment.md", "Addresses that change").Text
 }
 
 // With an ACL user, another server on a node's address grants no lock and stores no key. A manager that has met it
@@ -168,11 +164,11 @@ func TestAddresses_WithoutUser(t *testing.T) {
 	}
 }
 
-// A Sentinel accepts a host name for a master, and reports that name, only with both hostnames lines of the manual.
+// A Sentinel accepts a host name for a master, and reports that name, only with both hostnames lines of sentinel.conf.
 func TestAddresses_Sentinel(t *testing.T) {
 	t.Parallel()
 	var lines []string
-	for _, span := range pages.Spans(addressAdvice(t)) {
+	for _, span := range pages.Spans(readFile(t, "examples/deploy/sentinel/sentinel.conf")) {
 		if strings.HasPrefix(span, "sentinel ") && strings.Contains(span, "-hostnames ") {
 			lines = append(lines, span)
 		}
