@@ -10,8 +10,36 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
+const doctorHelp = `Doctor checks the masters of each node, and prints a fix for each problem.
+It changes no server setting. The exit status is 1 if a check has failed, and 0
+if there are only warnings.
+
+If there is only one node, doctor warns in these cases:
+  - The node is behind Sentinel, or is a cluster with replicas, and does not set
+    "replicas".
+  - The node is a plain address whose master reports a replica, and neither
+    "replicas" nor "restart_guard" is set.
+  - A master has no more replicas than the node requires. A replica that is
+    still loading its snapshot counts.
+
+The following warnings do not appear if their command is denied or unknown:
+  - By SENTINEL MASTER, a Sentinel has no working connection to a master that
+    doctor can reach, or knows too few other Sentinels for its quorum. That is
+    normal during a failover, and for up to two seconds after a Sentinel or the
+    master has started.
+  - By SENTINEL REPLICAS or SENTINEL SENTINELS, a Sentinel cannot reach a replica
+    or another Sentinel that it knows, or cannot log in there. That shows only
+    after its down-after-milliseconds.
+  - A replica refuses the node's login. Doctor tries that, with the node's TLS,
+    on each replica that a Sentinel can promote, or that CLUSTER SLOTS names. It
+    ignores any other error there, and checks neither the user's permissions nor
+    the replica's settings.
+  - By ACL DRYRUN, the user "default" may not write a lock, on a node that relies
+    on its append-only file. This tries only SET on a lock's key, although that
+    user needs all permissions.`
+
 func newDoctorCommand(source *configSource) *cobra.Command {
-	cmd := &cobra.Command{Use: "doctor", Short: "Check the nodes and suggest fixes", Args: cobra.NoArgs}
+	cmd := &cobra.Command{Use: "doctor", Short: "Check the nodes and suggest fixes", Long: doctorHelp, Args: cobra.NoArgs}
 	asJSON := cmd.Flags().Bool("json", false, "print the result as JSON")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := source.load()

@@ -20,7 +20,23 @@ The exit status is that of COMMAND, or:
   64   invalid usage                78   invalid configuration
   69   no quorum                    126  COMMAND is not executable
   71   operating system error       127  COMMAND was not found
-Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).`
+Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).
+
+A forwarded SIGTERM goes to the process group of COMMAND first. Any other
+descendant gets it once its parent has exited, or after --grace. That group
+includes the programs in a script's pipelines. If a script has a trap that
+prints through tee, keep tee alive with: exec > >(trap '' TERM; tee log)
+
+Many programs abort their shutdown on a second signal, so a signal that COMMAND
+and its descendants have all received is not forwarded. They can still get it
+twice if it is sent to the whole session, as by pkill -s, if one of them runs
+under "su -", or if the machine stalls for 150 ms meanwhile.
+
+--verbose reports conflicts and skipped runs, and prints the waiting time and
+COMMAND on standard output. With "NAME -- COMMAND" or a schedule, it reports a
+refused first attempt on standard error, with the holder if that is known. With
+several nodes, it warns the first time that a node is down, and the first time
+that it rejects a command.`
 
 const defaultGrace = 30 * time.Second
 
