@@ -14,6 +14,8 @@ import (
 // ErrNotStarted can be returned by the function of a [Job] or a [Once] that has done nothing, for example
 // because this machine lacks a program. The run then does not count, and a later trigger can start it.
 // A trigger that came before the function returned may already have been skipped.
+//
+// A job that passes on this error of an inner job loses its own mark too, and so can run again.
 var ErrNotStarted = errors.New("recipes: the run has not started")
 
 // MarkNote is for packages built on this one, such as the redlock command, which hides marks in its listing.

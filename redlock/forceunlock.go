@@ -107,6 +107,8 @@ const maxParallelForce = 32 // resources that ForceUnlockAll releases at a time
 // starts with [Config.KeyPrefix] followed by prefix. If both are empty, it returns a *[ConfigError].
 //
 // The error names every node that failed, and matches [ErrNoQuorum] if the others are no majority.
+//
+// It also deletes the marks of the jobs of package recipes, so finished runs can run again.
 func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error) {
 	const op = "force unlock all"
 	if err := m.begin(); err != nil {
