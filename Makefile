@@ -71,6 +71,8 @@ help: ## List the targets
 unit: counts ## Test the published modules, without servers
 	@$(call suites,suite-unit)
 
+# A few of these tests are skipped on a machine that lacks PID namespaces, the tools of GNU coreutils and util-linux, or
+# the loopback addresses ::1 and 127.0.0.2. Many containers forbid the namespaces. On Ubuntu, see make ubuntu.
 test: counts ## Run unit, and test/integration and test/cli on one real Redis
 	@$(call suites,suite-unit suite-integration suite-cli)
 

@@ -32,6 +32,11 @@ const (
 // Sentinels can disagree: one that is partitioned keeps reporting the master that a failover has
 // replaced. The report with the highest configuration epoch wins, as in Sentinel itself, and among
 // equals the most frequent one.
+//
+// Behind a single address, the resolver keeps its Sentinel while it has a master, and otherwise connects to
+// the address again. In that search, it ignores a Sentinel with an older epoch until none has reported the
+// newer one for ConnectTimeout plus sentinelMemory. That does not protect a new manager, or one whose Sentinel
+// has disconnected.
 type sentinelResolver struct {
 	master    string
 	field     string        // the node's path in the configuration

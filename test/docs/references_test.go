@@ -45,7 +45,7 @@ func TestReferences_Names(t *testing.T) {
 func markdown(t *testing.T) []pages.Page {
 	t.Helper()
 	var all []pages.Page
-	for _, name := range glob(t, "*.md", "docs/*.md", "examples/*/*.md", "test/*/*.md") {
+	for _, name := range glob(t, "*.md", "docs/*.md", "examples/*/*.md", "test/*.md", "test/*/*.md") {
 		all = append(all, pages.Page{Name: name, Text: readFile(t, name)})
 	}
 	return all

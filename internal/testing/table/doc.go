@@ -23,5 +23,20 @@
 //
 //	go -C internal/testing/table test -table.all -run 'TestTable/readers/./cluster/client/./migration'
 //
-// CONTRIBUTING.md says what to do about a failure and about an outlier.
+// # Failures and outliers
+//
+// A guarantee, such as mutual exclusion, must hold in every run. The other rules say what is typical. A cell
+// that breaks one of those runs with four more seeds, and fails if at least three of them break the same rule.
+// Otherwise the cell is an outlier. No other test of the project runs a case again.
+//
+// There are four set-ups in which the manual warns that a lock can be lost, such as a rolling restart without
+// data or guard. In those, a lost lock or a second holder does not fail the cell at once, but is judged over
+// the five seeds too.
+//
+// If a cell fails, replay it and fix the cause. Add an exception only for a known limit that its cells usually
+// meet, and never for a guarantee. There can be at most 15.
+//
+// An outlier needs no action: no exception, no sentence in the manual and no change to the library. The whole
+// table fails only if it has more than 30 outliers, and the selection if it has more than 3. Then look for
+// what they have in common. The replay of an outlier usually passes, so read what it prints.
 package table
