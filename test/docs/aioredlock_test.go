@@ -56,7 +56,7 @@ func describeNode(t *testing.T, text string) string {
 func TestAioredlock_Program(t *testing.T) {
 	t.Parallel()
 	three := servers.StartN(t, servers.Default, 3, servers.Options{})
-	program := buildBlock(t, section(t, "docs/migrating.md", "From aioredlock").Blocks()[0].Text,
+	program := buildBlock(t, section(t, "docs/migrating.md", "From aioredlock").Blocks()[1].Text,
 		`"10.0.0.1", 6379`, fmt.Sprintf("%q, %d", loopback.Host, three[0].Port),
 		`"10.0.0.2", "port": 6379`, fmt.Sprintf(`%q, "port": %d`, loopback.Host, three[1].Port),
 		"10.0.0.3:6379", three[2].Addr,
