@@ -54,7 +54,7 @@ func headlineFigures(tb testing.TB) [][2]barGroup {
 	}
 	loop := barGroup{
 		fmt.Sprintf("One server, %d contenders that retake one lock without a pause", fewContenders),
-		"locks per second; the polling peers retry after 50 to 250ms",
+		"locks per second; polling libraries retry after 50 to 250ms",
 		bench.Figures(tb, pages.Rows(tb, root, "Servers", "Library", "Locks per second"), "1", 2, 0),
 	}
 	return [][2]barGroup{
