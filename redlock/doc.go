@@ -3,7 +3,7 @@
 //
 // Most programs need only these six things:
 //
-//   - [Open] or [New] creates a [Manager], which the whole process shares.
+//   - [New] creates a [Manager], which the whole process shares.
 //   - [Manager.Do] waits for a lock, renews it while a function runs, and releases it.
 //   - [Manager.TryLock] and [Manager.Lock] return a [Lock] that you release yourself. It is not renewed,
 //     unless you pass [WithAutoRenew].
@@ -14,7 +14,9 @@
 //
 // For example:
 //
-//	m, err := redlock.Open("redis://10.0.0.1", "redis://10.0.0.2", "redis://10.0.0.3")
+//	nodes, err := redlock.ParseNodes("redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3")
+//	...
+//	m, err := redlock.New(redlock.Config{Nodes: nodes, KeyPrefix: "lock:"})
 //	...
 //	err = m.Do(ctx, "invoice:42", func(ctx context.Context, lock *redlock.Lock) error {
 //		return send(ctx, 42) // ctx is canceled if the lock is lost

@@ -22,7 +22,7 @@ func TestREADME_Throughput(t *testing.T) {
 		"One server" + onServers(1),
 		"A cluster" + againstFastestPeer(clusterThroughput(t)),
 	}
-	rows := pages.Rows(t, root, "Throughput against the fastest tuned peer",
+	rows := pages.Rows(t, root, "Throughput against the fastest other library, tuned",
 		"64 callers, by URI", "64 callers, through a client", "1 caller, by URI", "1 caller, through a client")
 	require.Equal(t, "rows", len(rows), len(want))
 	for i, row := range rows {
@@ -46,7 +46,7 @@ func TestREADME_LoneCaller(t *testing.T) {
 			longest = max(longest, cycle*(1-speedup))
 		}
 	}
-	want := fmt.Sprintf("loses at most about %.1f ms for each of these cycles", longest)
+	want := fmt.Sprintf("loses at most about %.1f ms each time that it acquires and releases a lock", longest)
 	if !strings.Contains(strings.Join(strings.Fields(pages.Read(t, root)[0].Text), " "), want) {
 		t.Errorf("README.md does not say %q", want)
 	}
