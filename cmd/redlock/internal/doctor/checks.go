@@ -249,7 +249,8 @@ func (s server) persistence(cfg redlock.Config) verdict {
 		const detail = `a restart can lose held locks, because the user "default" may not write them`
 		return verdict{Warning, detail, grantDefault + orGuard}
 	case s.appendfsync == "":
-		return verdict{Unknown, "appendonly is on, but CONFIG GET is denied", "verify that appendfsync is always" + alternative}
+		const detail = "appendonly is on, but CONFIG GET is denied"
+		return verdict{Unknown, detail, "verify that appendfsync is always" + alternative}
 	case s.appendfsync != "always":
 		return verdict{Warning, "a crash can lose held locks (appendfsync " + s.appendfsync + ")", fix + alternative}
 	}
