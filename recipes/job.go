@@ -51,6 +51,7 @@ const (
 // After an error without a run, a later trigger can still start it. The exception is a caller that
 // loses the nodes, is canceled or closes its manager while it records the run: as after a crash, the
 // others may take the run for started. Its error then names the key to release.
+//
 // The default TTL is 10s, or [redlock.Config.TTL] if that is longer. A period limits it to a quarter of that
 // period, but not to less than 250ms. A crash does not block the next run as long as the TTL is less than half
 // the period.
@@ -60,12 +61,12 @@ const (
 // remaining time of the earlier run's lock if that is longer, but at most half the period. They always wait for at
 // least a second.
 //
-// In three cases, the lock gets Config.TTL in place of the default TTL. Like [redlock.WithTTL], they do not change
-// the default wait:
+// In three cases, the lock gets Config.TTL in place of the default TTL. If that is too long, pass
+// [redlock.WithTTL]. The wait is always computed as above. The cases are:
 //
 //   - The job has no period.
 //   - The manager's RestartGuard or RenewInterval does not allow the default TTL.
-//   - The manager's Margin is more than half of the default TTL, and Config.TTL would leave more validity.
+//   - The manager's Margin is more than half of the default TTL, and Config.TTL is longer than that default.
 type Job struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs

@@ -36,13 +36,14 @@ type Once struct {
 // [redlock.WithWait] replaces that time. It also makes Do wait through an outage, for a third of the period
 // at most, after which another caller's mark may be gone. If the period is only a few seconds, the time to
 // reconnect can delay the mark so much that the next period is skipped.
+// A restart quarantine counts as an outage.
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
 //
-// The TTL defaults as for a [Job]. A restart quarantine counts as an outage.
+// The TTL defaults as for a [Job].
 func (o Once) Do(
 	ctx context.Context, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

@@ -15,7 +15,8 @@ const maxPermits = 1024
 //
 // Fencing tokens are ordered only for each permit.
 //
-// On an existing client or a cluster, a waiter can get a released permit about 40ms later than otherwise.
+// On an existing client or a cluster, a waiter can get a released permit about 40ms later than with a
+// server's URI.
 //
 // Keep a large semaphore off a cluster. To find a free permit there, the first waiter sends one command per
 // permit, at up to 5,000 a second. With 1,000 permits, a released one can therefore stay unused for 200ms.

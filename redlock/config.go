@@ -55,7 +55,7 @@ type Config struct {
 	// client. [Node.Replicas] must acknowledge each write within three quarters of the timeout. An unresponsive
 	// connection is replaced after four times the timeout, or a second if that is longer.
 	//
-	// An automatic renewal accepts later replies, so a lock can survive while calls time out. A call of Extend or
+	// An automatic renewal normally accepts later replies, so a lock can survive while calls time out. A call of Extend or
 	// ExtendBy ends such an overdue renewal, however. While replies are slow, frequent extensions can therefore
 	// make a renewed lock expire.
 	NodeTimeout time.Duration

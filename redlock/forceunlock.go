@@ -108,7 +108,7 @@ const maxParallelForce = 32 // resources that ForceUnlockAll releases at a time
 //
 // The error names every node that failed, and matches [ErrNoQuorum] if the others are no majority.
 //
-// It also deletes the marks of the jobs of package recipes, so finished runs can run again.
+// ForceUnlockAll also deletes the marks of the jobs under that prefix, so their finished runs can run again.
 func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error) {
 	const op = "force unlock all"
 	if err := m.begin(); err != nil {

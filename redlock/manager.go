@@ -129,7 +129,8 @@ func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) err
 // other case in which the lock has already ended, Unlock returns [Lock.Err] without I/O.
 //
 // Unlock can outlast ctx by 250ms for each of two requests: the release, and the notification of the next
-// waiter. For a lock from [WithToken], there can be four requests. With [Config.NodeTimeout], Unlock ignores a
+// waiter. A lock from [WithToken] can need two more requests, which check where its key is.
+// With [Config.NodeTimeout], Unlock ignores a
 // ctx that was done before the call, and each request can take that timeout.
 func (m *Manager) Unlock(ctx context.Context, lock *Lock) (err error) {
 	if err := m.beginFor(lock); err != nil {

@@ -22,7 +22,7 @@ import (
 // exception is a Node in an unexported field of another struct, which package
 // fmt prints without calling its methods.
 //
-// The manager follows a new master by asking the Sentinels every second, or by looking up the host name every
+// To notice a new master, the manager also asks the Sentinels every second, or looks up the host name every
 // 5 seconds. That lookup does not help with a virtual IP or a Kubernetes service, which keep their address,
 // nor with a Client, a Cluster or a Dialer. While a Client reaches both masters, it may be mistaken for a load
 // balancer, and lose its vote.
@@ -74,9 +74,10 @@ type Node struct {
 	// While a slot migrates, an acquisition there with [WithFence] or [WithShared], which need several keys, is
 	// retried for about 3s and then fails. A longer [WithWait] extends that.
 	//
-	// An unresponsive master can make the locks of a healthy master expire in two cases: while a slot migrates to
-	// the unresponsive one, and if a wrapper hides your cluster client in a field instead of embedding it. In the
-	// first seconds, thousands of calls for that master can also exhaust the concurrency limit of the [Manager].
+	// If one master hangs, the locks of a healthy master can expire in two cases. The first is a slot that is
+	// migrating to the hung master. The second is a wrapper that hides your cluster client in a field instead of
+	// embedding it. In the first seconds of the hang, thousands of calls for the hung master can also exhaust
+	// the concurrency limit of the [Manager].
 	Cluster []string
 
 	// Replicas is the number of replicas that must acknowledge a write (WAIT)
@@ -120,10 +121,9 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // AutoPipeliner.
 //
 // Commands are sent in pipelines, and no connection is reserved. A hook that
-// rewrites keys must be the same
-// in every process, and must rewrite all keys of both EVAL and EVALSHA. Hooks do not receive the caller's
-// context, and must not repeat commands. On a cluster, use
-// [Config.KeyPrefix] instead of such a hook.
+// rewrites keys must be the same in every process, and must rewrite all keys of
+// both EVAL and EVALSHA. On a cluster, use [Config.KeyPrefix] instead of such a
+// hook. Hooks do not receive the caller's context, and must not repeat commands.
 //
 // A wrapper that hides its client in a field can lock too, but the Manager cannot
 // make a failover client behind it check its master. On a cluster, such a wrapper

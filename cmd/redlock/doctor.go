@@ -14,13 +14,13 @@ const doctorHelp = `Doctor checks the masters of each node, and prints a fix for
 It changes no server setting. The exit status is 1 if a check has failed, and 0
 if there are only warnings.
 
-If there is only one node, doctor warns in these cases:
+If there is only one node, doctor also warns in these cases:
   - The node is behind Sentinel, or is a cluster with replicas, and does not set
     "replicas".
   - The node is a plain address whose master reports a replica, and neither
     "replicas" nor "restart_guard" is set.
-  - A master has no more replicas than the node requires. A replica that is
-    still loading its snapshot counts.
+  - The node sets "replicas", and a master has exactly that many. A replica that
+    is still loading its snapshot counts.
 
 The following warnings do not appear if their command is denied or unknown:
   - By SENTINEL MASTER, a Sentinel has no working connection to a master that

@@ -158,7 +158,7 @@ func TestDoctor_ReplacedHost(t *testing.T) {
 func TestDoctor_SentinelPermissions(t *testing.T) {
 	t.Parallel()
 	program := buildCommand(t)
-	step := pages.Spans(changelogStep(t, "an earlier `sentinel.conf`"))[:2]
+	step := pages.Spans(changelogStep(t, "an earlier [`sentinel.conf`]"))[:2]
 	d := newDeployment(t, servers.Default, sentinelLayout)
 	d.edit("sentinel.conf", strings.TrimPrefix(step[0], "ACL SETUSER locker"), "")
 	d.start()

@@ -24,6 +24,7 @@ func TestGuide_RedisDown(t *testing.T) {
 		}{
 			"defaults": {nil, time.Hour, 4 * time.Second, redlock.ErrNoQuorum},
 			"wait":     {[]redlock.LockOption{redlock.WithWait(time.Second)}, time.Hour, time.Second, redlock.ErrNoQuorum},
+			"no wait":  {[]redlock.LockOption{redlock.WithWait(0)}, time.Hour, 4 * time.Second, redlock.ErrNoQuorum},
 			"deadline": {nil, 100 * time.Millisecond, 100 * time.Millisecond, context.DeadlineExceeded},
 		} {
 			t.Run(fault+"/"+name, func(t *testing.T) {

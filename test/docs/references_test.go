@@ -63,9 +63,13 @@ func TestReferences_Links(t *testing.T) {
 	}
 	declaration := regexp.MustCompile(`(?m)^(?:func|type) (\w+)`)
 	method := regexp.MustCompile(`(?m)^func \(\w+ \*?(\w+)\) (\w+)`)
+	heading := regexp.MustCompile(`(?m)^# (\w+)$`)
 	for pkg, api := range readAPI(t) {
 		for _, match := range declaration.FindAllStringSubmatch(api, -1) {
 			anchors[pkg] = append(anchors[pkg], match[1])
+		}
+		for _, match := range heading.FindAllStringSubmatch(api, -1) {
+			anchors[pkg] = append(anchors[pkg], "hdr-"+match[1])
 		}
 		for _, match := range method.FindAllStringSubmatch(api, -1) {
 			anchors[pkg] = append(anchors[pkg], match[1]+"."+match[2])

@@ -19,7 +19,7 @@ import (
 // A single server is restored before its next session. A cluster stays up, because its other shards
 // work, so each failed shard has its own [link.Outage].
 //
-// After a failure, the transport checks the server on up to two further connections. It then briefly probes the
+// After a failure, the transport checks the server on further connections. It then briefly probes the
 // idle connections that the client keeps for pipelines: up to four at once, or all of them if one is bad.
 // go-redis keeps up to ten of those by default.
 
