@@ -145,7 +145,7 @@ SIMULATE ?= 2m
 # The table has a timeout, because fake time can hang. It runs in its directory, because go test then
 # shows the outliers of a run that passes.
 # The simulations all run at once, so that SIMULATE does not depend on the number of cores.
-simulate: ## Run all cells of the table, and then the simulations for SIMULATE=2m, with random seeds
+simulate: ## Run all cells of the fault matrix, and then the simulations for SIMULATE=2m, with random seeds
 	$(GO) -C internal/testing/table test -count=1 -timeout 60m -table.all -table.seed 0
 	$(GO) test -count=1 -run '^(TestTryLock_OneWinner|TestRenew_LossBeforeNextHolder|TestWait_SimultaneousManagers)$$' ./redlock -rounds 500
 	$(GO) test -count=1 -timeout 0 -parallel 8 -run '^TestSimulation(_Progress|_Revival|_Overlap|_SlowNode)?$$' ./redlock -sim.seed 0 -sim.duration $(SIMULATE)
