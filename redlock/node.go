@@ -22,7 +22,7 @@ import (
 // exception is a Node in an unexported field of another struct, which package
 // fmt prints without calling its methods.
 //
-// To notice a new master, the manager also asks the Sentinels every second, or looks up the host name every
+// To notice a new master, the manager asks the Sentinels every second, or looks up the host name every
 // 5 seconds. That lookup does not help with a virtual IP or a Kubernetes service, which keep their address,
 // nor with a Client, a Cluster or a Dialer. While a Client reaches both masters, it may be mistaken for a load
 // balancer, and lose its vote.
