@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
@@ -26,15 +24,15 @@ type changingAddress struct {
 	t            *testing.T
 	locks, cache *servers.Server
 	login        string // the part of a URI before the host
-	byClient     bool
+	node         nodeAt
 }
 
 // withChangingAddress runs test by URI and through a client. The address first leads to the lock server.
 func withChangingAddress(t *testing.T, options servers.Options, login string, test func(*testing.T, *changingAddress)) {
-	for access, byClient := range map[string]bool{"URI": false, "client": true} {
+	for access, node := range accesses {
 		t.Run(access, func(t *testing.T) {
 			t.Parallel()
-			a := &changingAddress{t: t, login: login, byClient: byClient}
+			a := &changingAddress{t: t, login: login, node: node}
 			a.locks = servers.Start(t, servers.Default, options)
 			a.cache = servers.Start(t, servers.Default, servers.Options{})
 			a.Relay = proxy.StartRelay(t, a.locks.Addr, 0)
@@ -45,16 +43,7 @@ func withChangingAddress(t *testing.T, options servers.Options, login string, te
 
 // config returns the configuration of a process that resolves the node's name to addr.
 func (a *changingAddress) config(addr string) redlock.Config {
-	nodes, err := redlock.ParseNodes(a.login + addr)
-	require.NoError(a.t, err)
-	if a.byClient {
-		options, err := redis.ParseURL(a.login + addr)
-		require.NoError(a.t, err)
-		client := redis.NewClient(options)
-		a.t.Cleanup(func() { client.Close() })
-		nodes[0] = redlock.Client(client)
-	}
-	return redlock.Config{Nodes: nodes, KeyPrefix: "lock:"}
+	return redlock.Config{Nodes: []redlock.Node{a.node(a.t, a.login+addr)}, KeyPrefix: "lock:"}
 }
 
 // passToCache ends the connections to the lock server, as if its container were recreated at another address.

@@ -12,8 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/recipes"
@@ -50,7 +48,7 @@ func TestHosted_Failover(t *testing.T) {
 		{guard, true, 30 * time.Second, (*hostedPrimary).requireQuarantine},
 		{guard, false, 0, (*hostedPrimary).requireQuarantine},
 	} {
-		for via, node := range map[string]nodeAt{"URI": uriNode, "client": clientNode} {
+		for via, node := range accesses {
 			name := fmt.Sprintf("%s/replicated=%t/%v/%s", c.settings, c.replicated, c.outage, via)
 			cases.Go(func() {
 				t.Run(name, func(t *testing.T) {
@@ -89,7 +87,7 @@ func TestHosted_OldPrimary(t *testing.T) {
 func TestHosted_RequiredReplica(t *testing.T) {
 	t.Parallel()
 	h := startHostedPrimary(t, redlock.Config{}, uriNode)
-	h.holder = h.connect(uriNode(t, h.endpoint.Addr+"?replicas=1"))
+	h.holder = h.connect(uriNode(t, "redis://"+h.endpoint.Addr+"?replicas=1"))
 	h.acquire()
 	h.crash()
 	h.promote()
@@ -101,21 +99,6 @@ func TestHosted_RequiredReplica(t *testing.T) {
 		}
 		return err
 	})
-}
-
-// A nodeAt returns the node for an address.
-type nodeAt func(t *testing.T, addr string) redlock.Node
-
-func uriNode(t *testing.T, addr string) redlock.Node {
-	node, err := redlock.ParseNode("redis://" + addr)
-	require.NoError(t, err)
-	return node
-}
-
-func clientNode(t *testing.T, addr string) redlock.Node {
-	client := redis.NewClient(&redis.Options{Addr: addr})
-	t.Cleanup(func() { client.Close() })
-	return redlock.Client(client)
 }
 
 // A hostedPrimary is a primary and a replica without persistence, behind one endpoint, and two processes that use it.
@@ -137,8 +120,8 @@ func startHostedPrimary(t *testing.T, cfg redlock.Config, node nodeAt) *hostedPr
 	h.replica = h.primary.StartReplica(t, h.primary.Port, options)
 	h.endpoint = proxy.StartRelay(t, h.primary.Addr, 0)
 	h.holderRoute = proxy.Start(t, h.endpoint.Addr)
-	h.holder = h.connect(node(t, h.holderRoute.Addr))
-	h.rival = h.connect(node(t, h.endpoint.Addr))
+	h.holder = h.connect(node(t, "redis://"+h.holderRoute.Addr))
+	h.rival = h.connect(node(t, "redis://"+h.endpoint.Addr))
 	if cfg.RestartGuard > 0 {
 		// Admit passes over a server that is so new that it may have started after the call.
 		require.Eventually(t, func() error { return h.holder.Admit(t.Context()) })
