@@ -153,6 +153,48 @@ func TestElection_Outage(t *testing.T) {
 	})
 }
 
+// A server that refuses the restart guard's check because of its state has an outage, as it would without the guard.
+// Its quarantine starts when that state ends, and Run leads after the quarantine.
+func TestElection_GuardRefused(t *testing.T) {
+	const (
+		guard  = 10 * time.Second
+		outage = 45 * time.Second // Run tolerates a node's ConfigError for 30 seconds
+	)
+	type refusal struct{ command, reply string } // the handshake needs none of these commands
+	simulateEach(t, map[string]refusal{
+		"OOM":         {"hset", "OOM command not allowed when used memory > 'maxmemory'."},
+		"NOREPLICAS":  {"hset", "NOREPLICAS Not enough good replicas to write."},
+		"MISCONF":     {"hset", "MISCONF Errors writing to the AOF file: No space left on device"},
+		"READONLY":    {"hset", "READONLY You can't write against a read only replica."},
+		"LOADING":     {"eval", "LOADING Redis is loading the dataset in memory"},
+		"BUSY":        {"evalsha", "BUSY Redis is busy running a script."},
+		"MASTERDOWN":  {"eval", "MASTERDOWN Link with MASTER is down"},
+		"CLUSTERDOWN": {"evalsha", "CLUSTERDOWN The cluster is down"},
+		"TRYAGAIN":    {"evalsha", "TRYAGAIN Multiple keys request during rehashing of slot"},
+		"max clients": {"eval", "ERR max number of clients reached"},
+	}, func(t *testing.T, n *network, c refusal) {
+		n.each(func(node *fakeredis.Node) { node.FailWith(c.command, c.reply) })
+		m := n.start(redlock.Config{RestartGuard: guard}).m
+		e := recipes.NewElection(m, "leader")
+		errs := errorsOf(e)
+		campaign(t, e, work(time.Hour))
+		faketime.Sleep(outage)
+		for _, err := range []error{
+			m.Ping(t.Context()), errOf(m.TryLock(t.Context(), "a")), require.Receive(t, "OnError", errs),
+		} {
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.ErrorContains(t, err, c.reply)
+			require.Equal(t, "has a ConfigError", errors.As(err, new(*redlock.ConfigError)), false)
+		}
+
+		n.each(func(node *fakeredis.Node) { node.FailWith(c.command, "") })
+		faketime.Sleep(guard)
+		require.Equal(t, "IsLeader in the quarantine", e.IsLeader(), false)
+		faketime.Sleep(4 * time.Second) // a probe at each end of the quarantine, and the longest backoff
+		require.Equal(t, "IsLeader after the quarantine", e.IsLeader(), true)
+	})
+}
+
 // The alert "internal error" of a TLS proxy is an outage. Run reports it, and leads after it.
 func TestElection_TLSInternalError(t *testing.T) {
 	const outage = 8 * time.Second

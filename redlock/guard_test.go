@@ -13,6 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -273,5 +274,19 @@ func TestGuard_RejectsRepair(t *testing.T) {
 		r.mustExtend(lock, 5*time.Second)
 		faketime.Advance(time.Millisecond)
 		r.requireKeys("a", 2)
+	})
+}
+
+// A server that lacks a command or a permission for the guard is misconfigured.
+func TestGuard_Unsupported(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 1, redlock.Config{}, map[string]func(*fakeredis.Node){
+		"EVAL is denied":  func(n *fakeredis.Node) { n.Deny("eval") },
+		"HSET is denied":  func(n *fakeredis.Node) { n.Deny("hset") },
+		"HSET is unknown": func(n *fakeredis.Node) { n.FailWith("hset", "ERR Unknown Redis command called from script") },
+		"EVAL is unknown": func(n *fakeredis.Node) { n.FailWith("eval", "ERR unknown command 'EVAL'") },
+	}, func(t *testing.T, r *rig, restrict func(*fakeredis.Node)) {
+		restrict(r.nodes[0])
+		requirelock.ConfigError(t, r.newManager(minuteGuard()).Ping(t.Context()), "nodes[0]", "not support restart_guard")
 	})
 }

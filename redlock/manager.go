@@ -165,7 +165,7 @@ func (m *Manager) IsLocked(ctx context.Context, resource string) (locked bool, e
 // the log to find it.
 //
 // Ping is for start-up, and not for a readiness probe. It fails while one node of three is a replica, although
-// locking works, and it passes on a server that is out of memory or lacks its replicas. To probe, call
+// locking works, and it can pass on a server that is out of memory or lacks its replicas. To probe, call
 // [Manager.TryLock] and Unlock for a resource that is named after the process, and count [ErrTaken] as ready,
 // because two probes can overlap. On a cluster, that tests only the shard of that resource.
 func (m *Manager) Ping(ctx context.Context) error {

@@ -24,7 +24,14 @@ func (rec *quarantineError) Error() string {
 	return "quarantined until " + rec.until + ": the server restarted and may have lost locks, or is new to the guard"
 }
 
-// check returns an error while the server is quarantined.
+// outageCodes start the replies with which a server, or its proxy, reports a state that can pass. A lack of support
+// for the guard has no code of its own, so check takes any other error reply for that.
+var outageCodes = []string{
+	"OOM", "NOREPLICAS", "MISCONF", "READONLY", "LOADING", "BUSY",
+	"MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "max number of clients",
+}
+
+// check returns an error while the server is quarantined, or cannot record the start or the end of that.
 func (q *quarantine) check(n *Node, exec link.Exec) error {
 	args := []string{"1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix}
 	// An ACL that denies EVAL must fail now, or nobody would notice it before the server's next restart.
@@ -39,6 +46,9 @@ func (q *quarantine) check(n *Node, exec link.Exec) error {
 		return link.Sanitize(err)
 	}
 	reply := replies[0]
+	if reply.HasCode(outageCodes...) {
+		return reply.Error()
+	}
 	if len(reply.Items) != 3 {
 		return &link.Fault{Problem: fmt.Sprintf("does not support restart_guard: %v", reply.Error())}
 	}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -216,5 +218,47 @@ func TestGuard_RestartWithoutData(t *testing.T) {
 		q.servers[1].Kill(t) // so that a quorum needs the restarted node
 		require.Eventually(t, func() error { return cycle(t.Context(), other, newResource(t)) })
 		q.servers[1].Restart(t)
+	})
+}
+
+// A promoted server that refuses writes has an outage, and is not misconfigured. Its quarantine starts when it
+// accepts them again.
+func TestGuard_WritesRefused(t *testing.T) {
+	t.Parallel()
+	onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
+		codes := []string{"OOM"}
+		if kind.Name != servers.Redis60.Name { // its scripts ignore min-replicas-to-write
+			codes = append(codes, "NOREPLICAS")
+		}
+		for _, code := range codes {
+			for _, access := range []string{"URI", "client"} {
+				t.Run(code+" by "+access, func(t *testing.T) {
+					t.Parallel()
+					pair := servers.StartN(t, kind, 2, servers.Options{Config: []string{"repl-diskless-sync no"}})
+					old, promoted := pair[0], pair[1]
+					cfg := guarded("a", time.Second)
+					admit(t, newQuorum(t, pair[:1]).open(t, cfg))
+					promoted.CopyFrom(t, old)
+					endRefusal := replyFaults[code].begin(t, promoted)
+
+					cfg.Nodes = []redlock.Node{parse(t, promoted.URI())}
+					if access == "client" {
+						cfg.Nodes[0] = borrow(t, redis.NewClient(&redis.Options{Addr: promoted.Addr}))
+					}
+					m := openConfig(t, patient(cfg))
+					for _, err := range []error{m.Ping(t.Context()), tryJob(t, m)} {
+						require.ErrorIs(t, err, redlock.ErrNoQuorum)
+						require.ErrorContains(t, err, code)
+						require.Equal(t, "has a ConfigError", errors.As(err, new(*redlock.ConfigError)), false)
+					}
+
+					time.Sleep(cfg.RestartGuard) // a quarantine that had started already would end
+					recovered := time.Now()
+					endRefusal()
+					acquireRetrying(t, m, "job")
+					require.Between(t, "the quarantine", time.Since(recovered), cfg.RestartGuard, require.Deadline)
+				})
+			}
+		}
 	})
 }
