@@ -41,6 +41,9 @@ func (g *Group) members() []*redlock.Lock {
 //
 // Let the busiest name sort first, so that a caller holds nothing else while it waits for that one.
 func LockAll(ctx context.Context, m *redlock.Manager, resources []string, opts ...redlock.LockOption) (*Group, error) {
+	if m == nil {
+		return nil, errNilManager
+	}
 	if len(resources) == 0 {
 		return nil, invalid("resources", "must not be empty")
 	}

@@ -169,7 +169,7 @@ func (j Job) run(
 ) (ran bool, err error) {
 	switch {
 	case j.Manager == nil:
-		return false, invalid("Manager", "must not be nil")
+		return false, errNilManager
 	case j.Name == "":
 		return false, invalid("Name", "must not be empty")
 	case j.Period < 0:

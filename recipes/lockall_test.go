@@ -225,3 +225,9 @@ func TestLockAll_AwaitedLockLost(t *testing.T) {
 		n.wantKeys("c")
 	})
 }
+
+// LockAll and DoAll refuse a nil manager.
+func TestLockAll_NilManager(t *testing.T) {
+	requirelock.ConfigError(t, errOf(recipes.LockAll(t.Context(), nil, abc)), "Manager")
+	requirelock.ConfigError(t, inGroup(t.Context(), nil, fail), "Manager")
+}

@@ -61,7 +61,7 @@ func (o Once) Run(
 ) (ran bool, err error) {
 	switch {
 	case o.Manager == nil:
-		return false, invalid("Manager", "must not be nil")
+		return false, errNilManager
 	case o.Name == "":
 		return false, invalid("Name", "must not be empty")
 	case o.Period <= 0:
