@@ -14,18 +14,20 @@ import (
 // A call fails within the times of "While Redis is down" in docs/guide.md, whether the server has crashed or hangs.
 func TestGuide_RedisDown(t *testing.T) {
 	t.Parallel()
+	wait := func(d time.Duration) []redlock.LockOption { return []redlock.LockOption{redlock.WithWait(d)} }
 	for fault, inject := range map[string]func(*redlocktest.Quorum, int){
 		"crash": (*redlocktest.Quorum).StopNode, "hang": (*redlocktest.Quorum).PauseNode,
 	} {
 		for name, c := range map[string]struct {
-			opts            []redlock.LockOption
-			deadline, limit time.Duration
-			want            error
+			opts                  []redlock.LockOption
+			deadline, least, most time.Duration
+			want                  error
 		}{
-			"defaults": {nil, time.Hour, 4 * time.Second, redlock.ErrNoQuorum},
-			"wait":     {[]redlock.LockOption{redlock.WithWait(time.Second)}, time.Hour, time.Second, redlock.ErrNoQuorum},
-			"no wait":  {[]redlock.LockOption{redlock.WithWait(0)}, time.Hour, 4 * time.Second, redlock.ErrNoQuorum},
-			"deadline": {nil, 100 * time.Millisecond, 100 * time.Millisecond, context.DeadlineExceeded},
+			"defaults":  {nil, time.Hour, 0, 4 * time.Second, redlock.ErrNoQuorum},
+			"wait":      {wait(time.Second), time.Hour, time.Second, time.Second, redlock.ErrNoQuorum},
+			"long wait": {wait(10 * time.Second), time.Hour, 10 * time.Second, 10 * time.Second, redlock.ErrNoQuorum},
+			"no wait":   {wait(0), time.Hour, 0, 4 * time.Second, redlock.ErrNoQuorum},
+			"deadline":  {nil, 100 * time.Millisecond, 0, 100 * time.Millisecond, context.DeadlineExceeded},
 		} {
 			t.Run(fault+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -41,7 +43,7 @@ func TestGuide_RedisDown(t *testing.T) {
 						_, err := m.Lock(ctx, "job", c.opts...)
 						cancel()
 						require.ErrorIs(t, err, c.want)
-						require.Between(t, "the time of Lock", time.Since(start), 0, c.limit)
+						require.Between(t, "the time of Lock", time.Since(start), c.least, c.most)
 					}
 				})
 			})
