@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 )
 
@@ -17,6 +18,9 @@ type ledger interface {
 	// Pay should give the provider the invoice as an idempotency key. A payment is canceled if its lock
 	// is lost or maxPayment has passed, but it can still take effect while a retry has the lock.
 	Pay(ctx context.Context, invoice int) error
+
+	// Render returns the document of an invoice, or errNoInvoice.
+	Render(ctx context.Context, invoice int) (string, error)
 
 	// SendReminders sends all that are due, so it makes up for a run that was interrupted. A run
 	// has a deadline, so it must record each reminder that it has sent.
@@ -34,8 +38,10 @@ func newMemoryLedger() *memoryLedger {
 	return &memoryLedger{payments: make(map[int]int)}
 }
 
+func (l *memoryLedger) has(invoice int) bool { return invoice >= 1 && invoice <= 1000 }
+
 func (l *memoryLedger) IsPaid(_ context.Context, invoice int) (bool, error) {
-	if invoice < 1 || invoice > 1000 {
+	if !l.has(invoice) {
 		return false, errNoInvoice
 	}
 	l.mu.Lock()
@@ -48,6 +54,13 @@ func (l *memoryLedger) Pay(_ context.Context, invoice int) error {
 	defer l.mu.Unlock()
 	l.payments[invoice]++
 	return nil
+}
+
+func (l *memoryLedger) Render(_ context.Context, invoice int) (string, error) {
+	if !l.has(invoice) {
+		return "", errNoInvoice
+	}
+	return fmt.Sprint("Invoice ", invoice), nil
 }
 
 func (l *memoryLedger) SendReminders(context.Context) error {

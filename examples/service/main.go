@@ -1,9 +1,10 @@
-// Service is a small HTTP service that pays invoices. Each request holds the lock of its invoice,
+// Service is a small HTTP service that pays invoices. Each payment holds the lock of its invoice,
 // so several instances can work on one database. docs/guide.md explains the code.
 //
 //	go run ./examples/service
 //	curl -X POST localhost:8080/invoices/42/pay
 //	curl localhost:8080/invoices/42
+//	curl localhost:8080/invoices/42/document
 //
 // It reads two environment variables:
 //
@@ -57,7 +58,7 @@ func run(ctx context.Context, logger *slog.Logger) error {
 		return errors.Join(err, listener.Close())
 	}
 	logger.Info("listening", "addr", listener.Addr())
-	s := &service{locks: m, ledger: newMemoryLedger(), logger: logger}
+	s := &service{locks: m, ledger: newMemoryLedger(), cache: new(memoryCache), logger: logger}
 	return s.serve(ctx, listener)
 }
 

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -18,10 +20,12 @@ const (
 	maxPayment = 15 * time.Second // for that wait and the payment together
 )
 
-// A service is one instance. In production, all instances have the same nodes and the same ledger.
+// A service is one instance. In production, all instances have the same nodes, ledger and cache.
 type service struct {
 	locks  *redlock.Manager
 	ledger ledger
+	cache  cache
+	loads  singleflight.Group // of the cache's missing entries
 	logger *slog.Logger
 }
 
@@ -29,6 +33,7 @@ func (s *service) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /invoices/{id}/pay", forInvoice(s.pay))
 	mux.HandleFunc("GET /invoices/{id}", forInvoice(s.show))
+	mux.HandleFunc("GET /invoices/{id}/document", forInvoice(s.document))
 	return mux
 }
 
@@ -74,6 +79,23 @@ func (s *service) show(w http.ResponseWriter, r *http.Request, id int) {
 		return
 	}
 	fmt.Fprintln(w, "paid:", paid)
+}
+
+// document sends the document of an invoice. It is slow to render and never changes, so it is cached.
+func (s *service) document(w http.ResponseWriter, r *http.Request, id int) {
+	text, err := s.cached(r.Context(), fmt.Sprint("document:", id), func(ctx context.Context) (string, error) {
+		return s.ledger.Render(ctx, id)
+	})
+	switch {
+	case errors.Is(err, errNoInvoice):
+		http.Error(w, http.StatusText(http.StatusNotFound), http.StatusNotFound)
+	case err != nil:
+		s.logger.Warn("request had an error", "invoice", id, "error", err)
+		http.Error(w, http.StatusText(http.StatusInternalServerError), http.StatusInternalServerError)
+	default:
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		fmt.Fprintln(w, text)
+	}
 }
 
 // withInvoice calls work under the lock of an invoice, and returns the HTTP status of the outcome.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -50,7 +51,7 @@ func newInstance(t *testing.T, q *redlocktest.Quorum, l ledger) *service {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { m.Close(context.Background()) })
-	return &service{locks: m, ledger: l, logger: logger}
+	return &service{locks: m, ledger: l, cache: new(memoryCache), logger: logger}
 }
 
 // request sends a request to an instance, and returns the response.
@@ -192,6 +193,19 @@ func TestShow_DuringPayment(t *testing.T) {
 
 		if got := request(t.Context(), reader, "GET", "/invoices/42").Body.String(); got != "paid: true\n" {
 			t.Errorf("body = %q, want the state after the payment", got)
+		}
+	})
+}
+
+// Each invoice has its own document, unless it does not exist.
+func TestDocument(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newInstance(t, redlocktest.New(t, 3), newMemoryLedger())
+		for id, want := range map[string]string{"1": "200 Invoice 1\n", "2": "200 Invoice 2\n", "0": "404 Not Found\n"} {
+			response := request(t.Context(), s, "GET", "/invoices/"+id+"/document")
+			if got := fmt.Sprintf("%d %s", response.Code, response.Body); got != want {
+				t.Errorf("invoice %s: response = %q, want %q", id, got, want)
+			}
 		}
 	})
 }

@@ -1,0 +1,180 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlock-go/redlock/redlocktest"
+)
+
+// A fleet is four instances that share a cache, and request one entry of it.
+type fleet struct {
+	t         *testing.T
+	quorum    *redlocktest.Quorum
+	instances []*service
+	loadTime  time.Duration
+	loads     atomic.Int64
+	requests  sync.WaitGroup
+}
+
+// withFleet runs a test in fake time, on one node and on three.
+func withFleet(t *testing.T, loadTime time.Duration, test func(*testing.T, *fleet)) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := &fleet{t: t, quorum: redlocktest.New(t, nodes), loadTime: loadTime}
+				shared := new(memoryCache)
+				for range 4 {
+					s := newInstance(t, f.quorum, newMemoryLedger())
+					s.cache = shared
+					f.instances = append(f.instances, s)
+				}
+				test(t, f)
+			})
+		})
+	}
+}
+
+func (f *fleet) load(ctx context.Context) (string, error) {
+	f.loads.Add(1)
+	return "value", sleep(f.loadTime)(ctx)
+}
+
+// start starts n requests, beginning with the first instance. Each must get the value within limit.
+func (f *fleet) start(ctx context.Context, n int, limit time.Duration) {
+	for i := range n {
+		f.requests.Go(func() {
+			start := time.Now()
+			value, err := f.instances[i%len(f.instances)].cached(ctx, "key", f.load)
+			if took := time.Since(start); value != "value" || err != nil || took > limit {
+				f.t.Errorf("cached = %q, %v after %v, want the value within %v", value, err, took, limit)
+			}
+		})
+	}
+	synctest.Wait()
+}
+
+// wantLoads waits for the requests, and checks how many loads they have caused.
+func (f *fleet) wantLoads(want int) {
+	f.t.Helper()
+	f.requests.Wait()
+	if got := f.loads.Load(); got != int64(want) {
+		f.t.Errorf("%d loads, want %d", got, want)
+	}
+}
+
+// withOutages runs a test with a function that stops all nodes, and with one that pauses them.
+func withOutages(t *testing.T, loadTime time.Duration, test func(t *testing.T, f *fleet, failNodes func())) {
+	for name, fail := range map[string]func(*redlocktest.Quorum, int){
+		"stopped": (*redlocktest.Quorum).StopNode, "paused": (*redlocktest.Quorum).PauseNode,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, loadTime, func(t *testing.T, f *fleet) {
+				test(t, f, func() {
+					for i := range f.quorum.Nodes() {
+						fail(f.quorum, i)
+					}
+				})
+			})
+		})
+	}
+}
+
+// slack is how much the lock may add to the time of a request.
+const slack = 500 * time.Millisecond
+
+// Many requests on several instances cause one load, even a slow one.
+func TestCached_OneLoad(t *testing.T) {
+	withFleet(t, maxLoad-time.Millisecond, func(t *testing.T, f *fleet) {
+		f.start(t.Context(), 500, f.loadTime+slack)
+		f.wantLoads(1)
+	})
+}
+
+// The load continues if the request that has started it is canceled.
+func TestCached_Canceled(t *testing.T) {
+	withFleet(t, time.Second, func(t *testing.T, f *fleet) {
+		ctx, cancel := context.WithCancel(t.Context())
+		f.start(ctx, 1, f.loadTime)
+		f.start(t.Context(), 500, f.loadTime+slack)
+		cancel()
+		f.wantLoads(1)
+	})
+}
+
+// Without Redis, each instance loads the entry once, and soon. A hit does not wait at all.
+func TestCached_RedisDown(t *testing.T) {
+	for _, downFor := range []time.Duration{0, 10 * time.Second} {
+		t.Run(fmt.Sprint("for ", downFor), func(t *testing.T) {
+			withOutages(t, time.Second, func(t *testing.T, f *fleet, failNodes func()) {
+				failNodes()
+				sleep(downFor)(t.Context())
+				f.start(t.Context(), 500, f.loadTime+slack)
+				f.wantLoads(len(f.instances))
+
+				f.start(t.Context(), 1, 0)
+				f.wantLoads(len(f.instances))
+			})
+		})
+	}
+}
+
+// If Redis fails during a load, the release hardly delays the holder. The waiters find its entry when their wait ends.
+func TestCached_RedisFails(t *testing.T) {
+	withOutages(t, time.Second, func(t *testing.T, f *fleet, failNodes func()) {
+		f.start(t.Context(), 1, f.loadTime+slack)
+		f.start(t.Context(), 500, maxLoad+time.Second+slack)
+		failNodes()
+		f.wantLoads(1)
+	})
+}
+
+// A lost lock does not cancel the load.
+func TestCached_LockLost(t *testing.T) {
+	withFleet(t, maxLoad-time.Millisecond, func(t *testing.T, f *fleet) {
+		start := time.Now()
+		f.start(t.Context(), 1, f.loadTime)
+		lock := f.instances[0].locks.Held()[0]
+		f.quorum.Advance(time.Minute)
+		<-lock.Done()
+		if took := time.Since(start); took >= f.loadTime {
+			t.Errorf("the lock ended after %v, want a loss during the load", took)
+		}
+		f.wantLoads(1)
+	})
+}
+
+// A load that hangs is canceled, and stores nothing. The next instance gets the whole time for its own load.
+func TestCached_LoadHangs(t *testing.T) {
+	withFleet(t, maxLoad-time.Millisecond, func(t *testing.T, f *fleet) {
+		hang := func(ctx context.Context) (string, error) { return "incomplete", sleep(time.Hour)(ctx) }
+		f.requests.Go(func() {
+			if _, err := f.instances[1].cached(t.Context(), "key", hang); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("cached = %v, want DeadlineExceeded", err)
+			}
+		})
+		synctest.Wait()
+		f.start(t.Context(), 1, maxLoad+f.loadTime+slack)
+		f.wantLoads(1)
+	})
+}
+
+// A panic in a load releases the lock, and reaches the request, where an HTTP server recovers from it.
+func TestCached_Panic(t *testing.T) {
+	withFleet(t, time.Second, func(t *testing.T, f *fleet) {
+		defer func() {
+			if recover() == nil {
+				t.Error("cached returned, want a panic")
+			}
+			f.start(t.Context(), 1, f.loadTime+slack)
+			f.wantLoads(1)
+		}()
+		f.instances[1].cached(t.Context(), "key", func(context.Context) (string, error) { panic("load") })
+	})
+}
