@@ -13,13 +13,16 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-const savedKeys = 100
+const (
+	savedKeys    = 100
+	oldSnapshots = "save 3600 1"
+)
 
 // oldSettings differ from each of the advised ones.
-var oldSettings = []string{"appendfsync everysec", "save 3600 1", "maxmemory-policy volatile-lru", "timeout 300"}
+var oldSettings = []string{"appendfsync everysec", oldSnapshots, "maxmemory-policy volatile-lru", "timeout 300"}
 
 // The steps of "A server that is in use" in docs/operations.md apply the advised settings without a restart. The
-// server then keeps both its data and the settings through one.
+// server then keeps both its data and the settings through one. The blocks alone leave its snapshots on.
 func TestPersistence_ExistingData(t *testing.T) {
 	t.Parallel()
 	steps := section(t, "docs/operations.md", "A server that is in use")
@@ -29,29 +32,39 @@ func TestPersistence_ExistingData(t *testing.T) {
 	isOther := func(span string) bool { return !strings.HasPrefix(span, "aof_") }
 	awaited := slices.DeleteFunc(pages.Spans(steps.Prose()), isOther)
 	require.Equal(t, "awaited fields", len(awaited), 4)
+	const endSnapshots = `CONFIG SET save ""`
+	require.Equal(t, "the prose has "+endSnapshots, slices.Contains(pages.Spans(steps.Prose()), endSnapshots), true)
 
 	for _, kind := range servers.All() {
-		t.Run(kind.Name, func(t *testing.T) {
-			t.Parallel()
-			server := startWithSnapshot(t, kind)
-			require.NoError(t, runCommand(t, server, commands[0]).Err())
-			require.Eventually(t, func() error {
-				info, err := runCommand(t, server, commands[1]).Text()
-				for _, field := range awaited {
-					if !strings.Contains(info, field) {
-						return fmt.Errorf("the reply lacks %s: %v", field, err)
+		for _, keepSnapshots := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/keepSnapshots=%t", kind, keepSnapshots), func(t *testing.T) {
+				t.Parallel()
+				server := startWithSnapshot(t, kind)
+				require.NoError(t, runCommand(t, server, commands[0]).Err())
+				require.Eventually(t, func() error {
+					info, err := runCommand(t, server, commands[1]).Text()
+					for _, field := range awaited {
+						if !strings.Contains(info, field) {
+							return fmt.Errorf("the reply lacks %s: %v", field, err)
+						}
 					}
+					return nil
+				})
+				want := advisedSettings(t, "quorum")
+				if keepSnapshots {
+					want[slices.Index(want, `save ""`)] = oldSnapshots
+				} else {
+					require.NoError(t, runCommand(t, server, endSnapshots).Err())
 				}
-				return nil
+				for line := range strings.Lines(blocks[1].Text) {
+					require.NoError(t, runCommand(t, server, line).Err())
+				}
+				require.NoError(t, checkSettings(t, server, want))
+				require.NoError(t, server.Client.Set(t.Context(), "after the snapshot", 1, 0).Err())
+				require.Equal(t, "keys after a restart", restart(t, server), savedKeys+1)
+				require.NoError(t, checkSettings(t, server, want))
 			})
-			for line := range strings.Lines(blocks[1].Text) {
-				require.NoError(t, runCommand(t, server, line).Err())
-			}
-			require.NoError(t, checkSettings(t, server, advisedSettings(t, "quorum")))
-			require.NoError(t, server.Client.Set(t.Context(), "after the snapshot", 1, 0).Err())
-			require.Equal(t, "keys after a restart", restart(t, server), savedKeys+1)
-			require.NoError(t, checkSettings(t, server, advisedSettings(t, "quorum")))
-		})
+		}
 	}
 }
 
