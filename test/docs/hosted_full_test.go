@@ -62,7 +62,8 @@ func TestHosted_Failover(t *testing.T) {
 					}
 					h.crash()
 					job := h.triggerJob()
-					time.Sleep(c.outage)
+					h.outage = c.outage
+					time.Sleep(h.outage)
 					h.promote()
 					c.check(h)
 					require.NoError(t, require.Receive(t, "the job's result", job))
@@ -110,6 +111,7 @@ type hostedPrimary struct {
 	holderRoute      *proxy.Proxy // leads to the endpoint, and lets the rival reach the new primary first
 	holder, rival    *redlock.Manager
 	lock             *redlock.Lock // the holder's
+	outage           time.Duration // between the crash and the promotion
 	promotedAt       time.Time
 }
 
@@ -193,6 +195,10 @@ func (h *hostedPrimary) rivalAcquires() {
 
 // requireSurvival requires that the lock is renewed on the new primary, and excludes the rival there.
 func (h *hostedPrimary) requireSurvival() {
+	// This crash follows the acquisition at once. One just before a renewal would leave the lock less time.
+	if ttl := h.lock.TTL(); ttl <= 2*h.outage {
+		h.t.Fatalf("TTL = %v, want more than twice the outage of %v", ttl, h.outage)
+	}
 	until := h.lock.Until()
 	h.holderRoute.Up(h.t)
 	require.Eventually(h.t, func() error {
