@@ -53,7 +53,8 @@ func TestDoctor_ConfigDenied(t *testing.T) {
 	}
 
 	b.nodes = servers.StartCluster(t, servers.Installed, servers.ClusterOptions{NoReplicas: true}).URI()
-	b.requireFix(b.run("redlock doctor", 0), "persistence", `on a hosted service.*provider's settings.*"Hosted services"`)
+	b.requireFix(b.run("redlock doctor", 0), "persistence",
+		`on a hosted service.*synchronous durable writes.*provider's settings.*"Hosted services"`)
 }
 
 // If INFO does not count the replicas, doctor fails only if a lock does.

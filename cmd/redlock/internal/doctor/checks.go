@@ -225,8 +225,8 @@ func (s server) persistence(cfg redlock.Config) verdict {
 		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
 	}
 	var orGuard string
-	alternative := "; on a hosted service, choose durable writes in the provider's settings if it offers them " +
-		seeHostedServices
+	alternative := "; on a hosted service, choose synchronous durable writes in the provider's settings " +
+		"if it offers them " + seeHostedServices
 	if !s.clustered() {
 		orGuard = "; alternatively, " + setGuard
 		alternative = "; alternatively, or on a hosted service, " + guardOrAccept
