@@ -40,6 +40,7 @@ const (
 	WithShortErrors  = "0d2a0f1e26856fca8ff0fd731f58a06b604dec26" // a group's error shows only its first failures
 	WithDeployFiles  = "dfb022f28558f074120786267d13997c5119f651" // and scripts that are safe to replay from a file
 	WithLoginChecks  = "bcf4947af4712898f0ecdee66fefefd1c5a500ee" // doctor tries the login on the replicas
+	WithHostedAdvice = "6586e9fd060dda65d92020bcc53fbbaf4454bb8d" // doctor warns of a hosted primary's failover
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -71,6 +72,7 @@ var Releases = []Release{
 	{WithShortErrors, "55a24b7a"},
 	{WithDeployFiles, "96ab4cb7"},
 	{WithLoginChecks, "96ab4cb7"},
+	{WithHostedAdvice, "96ab4cb7"},
 }
 
 // Current is the version of the working tree.
