@@ -169,8 +169,8 @@ func TestElection_GuardRefused(t *testing.T) {
 		"LOADING":     {"eval", "LOADING Redis is loading the dataset in memory"},
 		"BUSY":        {"evalsha", "BUSY Redis is busy running a script."},
 		"MASTERDOWN":  {"eval", "MASTERDOWN Link with MASTER is down"},
-		"CLUSTERDOWN": {"evalsha", "CLUSTERDOWN The cluster is down"},
-		"TRYAGAIN":    {"evalsha", "TRYAGAIN Multiple keys request during rehashing of slot"},
+		"proxy":       {"evalsha", "upstream failure"},
+		"quota":       {"evalsha", "ERR the subscription has exceeded its quota"},
 		"max clients": {"eval", "ERR max number of clients reached"},
 	}, func(t *testing.T, n *network, c refusal) {
 		n.each(func(node *fakeredis.Node) { node.FailWith(c.command, c.reply) })

@@ -284,6 +284,7 @@ func TestGuard_Unsupported(t *testing.T) {
 		"EVAL is denied":  func(n *fakeredis.Node) { n.Deny("eval") },
 		"HSET is denied":  func(n *fakeredis.Node) { n.Deny("hset") },
 		"HSET is unknown": func(n *fakeredis.Node) { n.FailWith("hset", "ERR Unknown Redis command called from script") },
+		"HSET is blocked": func(n *fakeredis.Node) { n.FailWith("hset", "ERR not available on this service") },
 		"EVAL is unknown": func(n *fakeredis.Node) { n.FailWith("eval", "ERR unknown command 'EVAL'") },
 	}, func(t *testing.T, r *rig, restrict func(*fakeredis.Node)) {
 		restrict(r.nodes[0])

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -24,14 +25,7 @@ func (rec *quarantineError) Error() string {
 	return "quarantined until " + rec.until + ": the server restarted and may have lost locks, or is new to the guard"
 }
 
-// outageCodes start the replies with which a server, or its proxy, reports a state that can pass. A lack of support
-// for the guard has no code of its own, so check takes any other error reply for that.
-var outageCodes = []string{
-	"OOM", "NOREPLICAS", "MISCONF", "READONLY", "LOADING", "BUSY",
-	"MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "max number of clients",
-}
-
-// check returns an error while the server is quarantined, or cannot record the start or the end of that.
+// check returns an error while the server is quarantined, or if it cannot run admit.lua.
 func (q *quarantine) check(n *Node, exec link.Exec) error {
 	args := []string{"1", stateKey, "", n.guardMillis, n.cfg.KeyPrefix}
 	// An ACL that denies EVAL must fail now, or nobody would notice it before the server's next restart.
@@ -46,7 +40,7 @@ func (q *quarantine) check(n *Node, exec link.Exec) error {
 		return link.Sanitize(err)
 	}
 	reply := replies[0]
-	if reply.HasCode(outageCodes...) {
+	if isOutage(&reply) {
 		return reply.Error()
 	}
 	if len(reply.Items) != 3 {
@@ -62,6 +56,20 @@ func (q *quarantine) check(n *Node, exec link.Exec) error {
 		q.err = &quarantineError{until.Format(time.DateTime)}
 	}
 	return q.err
+}
+
+// scriptFailure matches an error that has occurred inside a script, as when INFO lacks a field. Such an error has
+// no code, and each server words it differently.
+var scriptFailure = regexp.MustCompile(`\b(user_script|scripts?|Lua)\b`)
+
+// isOutage reports whether r is an error that says nothing about the server's support for the guard. Such an error
+// names a state of the server, or comes from outside the script, for example from a proxy.
+func isOutage(r *link.Reply) bool {
+	if r.HasCode("OOM", "NOREPLICAS", "MISCONF", "READONLY", "MASTERDOWN", "LOADING", "BUSY") {
+		return true
+	}
+	lacksSupport := isRefusal(r) || scriptFailure.Match(r.Text)
+	return r.Kind == link.KindError && !lacksSupport
 }
 
 // A server that is up when Admit starts replies within these two, which cover connecting.
