@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,7 +15,23 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// A fleet is four instances that share a cache, and request one entry of it.
+// A remoteCache fails if its context is done, as a cache on a server does.
+type remoteCache struct{ entries memoryCache }
+
+func (c *remoteCache) Get(ctx context.Context, key string) (string, bool) {
+	if ctx.Err() != nil {
+		return "", false
+	}
+	return c.entries.Get(ctx, key)
+}
+
+func (c *remoteCache) Set(ctx context.Context, key, value string) {
+	if ctx.Err() == nil {
+		c.entries.Set(ctx, key, value)
+	}
+}
+
+// A fleet is four instances that share a cache.
 type fleet struct {
 	t         *testing.T
 	quorum    *redlocktest.Quorum
@@ -29,7 +47,7 @@ func withFleet(t *testing.T, loadTime time.Duration, test func(*testing.T, *flee
 		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := &fleet{t: t, quorum: redlocktest.New(t, nodes), loadTime: loadTime}
-				shared := new(memoryCache)
+				shared := new(remoteCache)
 				for range 4 {
 					s := newInstance(t, f.quorum, newMemoryLedger())
 					s.cache = shared
@@ -46,7 +64,7 @@ func (f *fleet) load(ctx context.Context) (string, error) {
 	return "value", sleep(f.loadTime)(ctx)
 }
 
-// start starts n requests, beginning with the first instance. Each must get the value within limit.
+// start starts n requests for one key, beginning with the first instance. Each must get the value within limit.
 func (f *fleet) start(ctx context.Context, n int, limit time.Duration) {
 	for i := range n {
 		f.requests.Go(func() {
@@ -95,6 +113,40 @@ func TestCached_OneLoad(t *testing.T) {
 		f.start(t.Context(), 500, f.loadTime+slack)
 		f.wantLoads(1)
 	})
+}
+
+// A request neither waits for the load of another key, nor gets its value.
+func TestCached_OtherKey(t *testing.T) {
+	withFleet(t, time.Second, func(t *testing.T, f *fleet) {
+		loadOther := func(ctx context.Context) (string, error) { return "other", sleep(f.loadTime)(ctx) }
+		f.requests.Go(func() { f.instances[0].cached(t.Context(), "other", loadOther) })
+		synctest.Wait()
+		f.start(t.Context(), 1, f.loadTime)
+		f.wantLoads(1)
+	})
+}
+
+// A request gets the lock if Redis replies within 100 ms. Otherwise it logs why it has none.
+func TestCached_SlowRedis(t *testing.T) {
+	for delay, wantLocks := range map[time.Duration]int{90 * time.Millisecond: 1, 110 * time.Millisecond: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			q := redlocktest.New(t, 1)
+			s := newInstance(t, q, newMemoryLedger())
+			var log strings.Builder
+			s.logger = slog.New(slog.NewTextHandler(&log, nil))
+			q.PauseNode(0)
+			time.AfterFunc(delay, func() { q.ResumeNode(0) })
+			locks := -1
+			s.cached(t.Context(), "key", func(context.Context) (string, error) {
+				locks = len(s.locks.Held())
+				return "value", nil
+			})
+			logged := strings.Contains(log.String(), "level=INFO") && strings.Contains(log.String(), "deadline exceeded")
+			if locks != wantLocks || logged != (locks == 0) {
+				t.Errorf("after %v: %d locks and log %q; want %d, and the reason if none", delay, locks, &log, wantLocks)
+			}
+		})
+	}
 }
 
 // The load continues if the request that has started it is canceled.
