@@ -85,7 +85,8 @@ type Manager struct {
 // In an outage, an attempt takes up to 4s by default, or 6s if a majority reconnects and then stops responding
 // again. A caller that was already waiting can take 2s more. Until the manager has noticed the outage, the
 // error can still match ErrTaken because of an earlier reply. The manager never notices a server that is merely
-// slower than all deadlines, so a busy resource can then report that ErrTaken for as long as its callers overlap.
+// slower than the deadlines of all calls. A busy resource can then report an earlier ErrTaken for as long as its
+// callers overlap.
 //
 // If simultaneous callers split the votes of the near nodes, they wait for a distant node to decide. After
 // repeated splits, a caller backs off for up to 4s. That can cost recipes.DoAll, polling waiters and calls

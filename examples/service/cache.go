@@ -13,7 +13,7 @@ import (
 const maxLoad = 5 * time.Second
 
 // A cache holds values that are slow to load. In a real service, all instances share it, and its entries expire.
-// Its methods need short timeouts of their own, and log their errors, because no request should fail with them.
+// Its methods need short timeouts of their own. An error of the cache must not fail a request, so they only log it.
 type cache interface {
 	// Get reports an error as a miss.
 	Get(ctx context.Context, key string) (value string, found bool)
@@ -47,7 +47,7 @@ func (s *service) cached(ctx context.Context, key string, load func(context.Cont
 		if value, found := s.cache.Get(ctx, key); found {
 			return value, nil
 		}
-		// This is not lock.Context: the lock only saves work, so the value is still good if the lock is lost.
+		// A lost lock does not cancel the load: the lock only saves work, so the value is still good.
 		ctx, cancel := context.WithTimeout(ctx, maxLoad)
 		defer cancel()
 		value, err := load(ctx)
