@@ -60,7 +60,7 @@ func (s *service) cached(ctx context.Context, key string, load func(context.Cont
 	return value.(string), err
 }
 
-// A memoryCache stands in for a real cache. Each process has its own.
+// A memoryCache stands in for a redisCache. Each process has its own, and its entries never expire.
 type memoryCache struct{ entries sync.Map }
 
 func (c *memoryCache) Get(_ context.Context, key string) (string, bool) {

@@ -6,10 +6,13 @@
 //	curl localhost:8080/invoices/42
 //	curl localhost:8080/invoices/42/document
 //
-// It reads two environment variables:
+// It reads three environment variables:
 //
 //	REDLOCK_NODES  the Redis servers, such as redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3.
 //	               Without it, the service uses nodes in its own memory.
+//	CACHE_URL      one Redis server for the cache, in the syntax of [redis.ParseURL], such as redis://10.0.0.4.
+//	               It may be one of the nodes only if all entries fit into its memory, because the locks of
+//	               payments need the policy noeviction. Without it, each instance has a cache in its own memory.
 //	ADDR           the address to listen on. The default is localhost:8080.
 package main
 
@@ -25,6 +28,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
@@ -49,6 +54,11 @@ func run(ctx context.Context, logger *slog.Logger) error {
 	if err != nil {
 		return err
 	}
+	cache, closeCache, err := configuredCache(logger)
+	if err != nil {
+		return err
+	}
+	defer closeCache() // after serve has waited for the requests
 	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))
 	if err != nil {
 		return err
@@ -58,7 +68,7 @@ func run(ctx context.Context, logger *slog.Logger) error {
 		return errors.Join(err, listener.Close())
 	}
 	logger.Info("listening", "addr", listener.Addr())
-	s := &service{locks: m, ledger: newMemoryLedger(), cache: new(memoryCache), logger: logger}
+	s := &service{locks: m, ledger: newMemoryLedger(), cache: cache, logger: logger}
 	return s.serve(ctx, listener)
 }
 
@@ -78,6 +88,21 @@ func configuredNodes(logger *slog.Logger) ([]redlock.Node, error) {
 		return nil, err
 	}
 	return quorum.Nodes(), nil
+}
+
+// configuredCache returns the cache at CACHE_URL, or else one in memory.
+// It does not connect, so the service also starts while that server is down.
+func configuredCache(logger *slog.Logger) (c cache, closeCache func(), err error) {
+	rawURL, set := os.LookupEnv("CACHE_URL")
+	if !set {
+		return new(memoryCache), func() {}, nil
+	}
+	options, err := cacheOptions(rawURL)
+	if err != nil {
+		return nil, nil, fmt.Errorf("CACHE_URL: %w", err)
+	}
+	client := redis.NewClient(options)
+	return &redisCache{client: client, logger: logger}, func() { _ = client.Close() }, nil
 }
 
 // newManager returns the manager that the whole process shares.

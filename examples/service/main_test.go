@@ -137,3 +137,28 @@ func TestRun_InvalidNodes(t *testing.T) {
 		}
 	}
 }
+
+// An empty or malformed CACHE_URL is an error, which does not show the password.
+func TestRun_InvalidCacheURL(t *testing.T) {
+	t.Setenv("REDLOCK_NODES", "redis://127.0.0.1:1")
+	t.Setenv("ADDR", "invalid") // so that run also returns if it accepts the URL
+	for _, rawURL := range []string{
+		"",
+		"localhost:6379",
+		"redis:6379",
+		"redis://:secret",
+		"redis://:secret@localhost:port",
+		"redis://:secret@localhost?unknown=1",
+		"redis://:secret%@localhost",
+		"redis://:1/secret@localhost",
+		"redis://:1?secret@localhost",
+		"redis://:1#secret@localhost",
+		"redis://127.0.0.1,redis://:secret@127.0.0.2",
+	} {
+		t.Setenv("CACHE_URL", rawURL)
+		err := run(t.Context(), slog.Default())
+		if err == nil || !strings.Contains(err.Error(), "CACHE_URL") || strings.Contains(err.Error(), "secret") {
+			t.Errorf("run = %v with %q, want an error that names the variable and not the password", err, rawURL)
+		}
+	}
+}

@@ -4,6 +4,7 @@ package docs_test
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -26,12 +27,7 @@ func TestService_Session(t *testing.T) {
 	sessions := pages.Blocks(t, root, "console")
 	require.Equal(t, "the number of sessions", len(sessions), 1)
 	steps := strings.Split("\n"+sessions[0].Text, "\n$ ")[1:]
-	program := filepath.Join(t.TempDir(), "service")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, strings.TrimPrefix(steps[0], "go run "))
-	build.Dir = root
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	program := buildService(t, strings.TrimPrefix(steps[0], "go run "))
 	server := servers.Start(t, servers.Default, servers.Options{})
 	for _, env := range [][]string{nil, {"REDLOCK_NODES=" + server.URI()}} {
 		service, addr := startService(t, program, env)
@@ -39,12 +35,68 @@ func TestService_Session(t *testing.T) {
 			command, want, _ := strings.Cut(step, "\n")
 			require.Equal(t, command, curl(t, strings.Replace(command, "localhost:8080", addr, 1)), want)
 		}
-		require.NoError(t, service.Process.Signal(syscall.SIGTERM))
-		require.NoError(t, service.Wait())
+		stopService(t, service)
 	}
 	stats, err := server.Client.Info(t.Context(), "commandstats").Result()
 	require.NoError(t, err)
 	require.Equal(t, "the server was used", strings.Contains(stats, "cmdstat_evalsha:"), true)
+}
+
+// The example service uses the cache at CACHE_URL. It starts and answers while that server is down, and stores
+// entries again after a restart. Requests are repeated, because a call of the cache can time out on a busy machine.
+func TestService_Cache(t *testing.T) {
+	t.Parallel()
+	program := buildService(t, "./examples/service")
+	server := servers.Start(t, servers.Default, servers.Options{})
+	env := []string{"REDLOCK_NODES=" + server.URI(), "CACHE_URL=" + server.URI()}
+	document := func(addr string, id int) string {
+		return curl(t, fmt.Sprintf("curl %s/invoices/%d/document", addr, id))
+	}
+	awaitStore := func(addr string, id int) {
+		t.Helper()
+		want := fmt.Sprint("Invoice ", id)
+		require.Eventually(t, func() error {
+			require.Equal(t, "the document", document(addr, id), want)
+			if got, err := server.Client.Get(t.Context(), fmt.Sprint("document:", id)).Result(); got != want {
+				return fmt.Errorf("the entry = %q, %v, want %q", got, err, want)
+			}
+			return nil
+		})
+	}
+
+	first, firstAddr := startService(t, program, env)
+	require.Eventually(t, func() error {
+		const entry = "stored by the test" // in each attempt, because a miss overwrites it
+		require.NoError(t, server.Client.Set(t.Context(), "document:1", entry, 0).Err())
+		if got := document(firstAddr, 1); got != entry {
+			return fmt.Errorf("the document = %q, want %q", got, entry)
+		}
+		return nil
+	})
+	awaitStore(firstAddr, 2)
+
+	server.Kill(t)
+	second, secondAddr := startService(t, program, env)
+	require.Equal(t, "the document in the outage", document(firstAddr, 1), "Invoice 1")
+	require.Equal(t, "the document after a start in the outage", document(secondAddr, 1), "Invoice 1")
+
+	server.Restart(t)
+	awaitStore(firstAddr, 3)
+	awaitStore(secondAddr, 4)
+	stopService(t, first)
+	stopService(t, second)
+}
+
+// buildService compiles a package of the root module, and returns the path of the program.
+func buildService(t *testing.T, pkg string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), "service")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, pkg)
+	build.Dir = root
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return program
 }
 
 // startService starts program on a free port, and returns it with the address that it has logged.
@@ -61,11 +113,19 @@ func startService(t *testing.T, program string, env []string) (service *exec.Cmd
 	for lines := bufio.NewScanner(log); lines.Scan(); {
 		t.Log(lines.Text())
 		if _, addr, found := strings.Cut(lines.Text(), "msg=listening addr="); found {
+			go io.Copy(io.Discard, log) // a full pipe would block the service
 			return service, addr
 		}
 	}
 	t.Fatal("the service has exited:", service.Wait())
 	return nil, ""
+}
+
+// stopService sends SIGTERM, and requires that the service exits with status 0.
+func stopService(t *testing.T, service *exec.Cmd) {
+	t.Helper()
+	require.NoError(t, service.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, service.Wait())
 }
 
 // curl does what a command line of the form "curl [-X METHOD] URL" does, and returns the body.
