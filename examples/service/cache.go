@@ -12,6 +12,11 @@ import (
 // maxLoad is how long loading and storing an entry may take.
 const maxLoad = 5 * time.Second
 
+// loadLockTTL is how long a crashed loader blocks the other instances. It must stay well below their wait in cached,
+// or they all give up and load. If you set Config.Margin or Config.RenewInterval, both the TTL and the wait must
+// grow with it, or the manager can refuse the lock.
+const loadLockTTL = 3 * time.Second
+
 // A cache holds values that are slow to load. In a real service, all instances share it, and its entries expire.
 // Its methods need short timeouts of their own. An error of the cache must not fail a request, so they only log it.
 type cache interface {
@@ -34,9 +39,10 @@ func (s *service) cached(ctx context.Context, key string, load func(context.Cont
 		defer cancelShort()
 
 		resource := "cache:" + key
-		lock, err := s.locks.TryLock(short, resource, redlock.WithAutoRenew())
+		lock, err := s.locks.TryLock(short, resource, redlock.WithAutoRenew(), redlock.WithTTL(loadLockTTL))
 		if errors.Is(err, redlock.ErrTaken) { // Redis works, so wait for the other instance's load
-			lock, err = s.locks.Lock(ctx, resource, redlock.WithAutoRenew(), redlock.WithWait(maxLoad+time.Second))
+			lock, err = s.locks.Lock(ctx, resource, redlock.WithAutoRenew(), redlock.WithTTL(loadLockTTL),
+				redlock.WithWait(maxLoad+time.Second))
 		}
 		if err == nil {
 			defer func() { _ = lock.Unlock(short) }() // the release is sent even after the deadline

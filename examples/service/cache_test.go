@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
@@ -31,7 +32,7 @@ func (c *remoteCache) Set(ctx context.Context, key, value string) {
 	}
 }
 
-// A fleet is four instances that share a cache.
+// A fleet is several instances that share a cache.
 type fleet struct {
 	t         *testing.T
 	quorum    *redlocktest.Quorum
@@ -41,7 +42,7 @@ type fleet struct {
 	requests  sync.WaitGroup
 }
 
-// withFleet runs a test in fake time, on one node and on three.
+// withFleet runs a test with four instances in fake time, on one node and on three.
 func withFleet(t *testing.T, loadTime time.Duration, test func(*testing.T, *fleet)) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
@@ -56,6 +57,21 @@ func withFleet(t *testing.T, loadTime time.Duration, test func(*testing.T, *flee
 				test(t, f)
 			})
 		})
+	}
+}
+
+// replaceInstances makes the fleet n new instances, whose managers have the given TTL and no key prefix.
+func (f *fleet) replaceInstances(n int, ttl time.Duration) {
+	f.t.Helper()
+	old := f.instances[0]
+	f.instances = nil
+	for range n {
+		m, err := redlock.New(redlock.Config{Nodes: f.quorum.Nodes(), TTL: ttl})
+		if err != nil {
+			f.t.Fatal(err)
+		}
+		f.t.Cleanup(func() { m.Close(context.Background()) })
+		f.instances = append(f.instances, &service{locks: m, cache: old.cache, logger: old.logger})
 	}
 }
 
@@ -200,6 +216,40 @@ func TestCached_LockLost(t *testing.T) {
 		}
 		f.wantLoads(1)
 	})
+}
+
+// If the loader crashes, one waiting instance takes over, whatever the manager's TTL is.
+func TestCached_LoaderCrashes(t *testing.T) {
+	for name, tc := range map[string]struct{ ttl, loaderWaits time.Duration }{
+		"default TTL":               {ttl: 10 * time.Second},
+		"long TTL":                  {ttl: 90 * time.Second},
+		"default TTL, after a wait": {ttl: 10 * time.Second, loaderWaits: time.Second},
+		"long TTL, after a wait":    {ttl: 90 * time.Second, loaderWaits: time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 500*time.Millisecond, func(t *testing.T, f *fleet) {
+				const waiters = 12
+				f.replaceInstances(waiters+1, tc.ttl)
+				loader := f.instances[waiters]
+				if tc.loaderWaits > 0 { // so that its lock comes from Lock, and not from TryLock
+					_, err := f.quorum.Manager.TryLock(t.Context(), "cache:key", redlock.WithTTL(tc.loaderWaits))
+					if err != nil {
+						t.Fatal(err)
+					}
+				}
+				loader.cached(t.Context(), "key", func(ctx context.Context) (string, error) {
+					f.start(t.Context(), waiters, 3*time.Second+f.loadTime+slack)
+					sleep(400 * time.Millisecond)(ctx)
+					if err := loader.locks.Held()[0].Detach(); err != nil { // that leaves the keys, as a crash does
+						t.Error(err)
+					}
+					f.requests.Wait()
+					return "", errors.New("crashed")
+				})
+				f.wantLoads(1)
+			})
+		})
+	}
 }
 
 // A load that hangs is canceled, and stores nothing. The next instance gets the whole time for its own load.
