@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
@@ -155,4 +156,42 @@ func TestMargin_ResumedElsewhere(t *testing.T) {
 		faketime.Advance(withMargin.Margin)
 		r.requireKeys("a", 0)
 	})
+}
+
+// With twice the margin added to the default TTL, a lock survives an outage of almost 5s that starts just before
+// a renewal. With the default TTL, it expires.
+func TestMargin_Outage(t *testing.T) {
+	t.Parallel()
+	const margin, defaultTTL = 5 * time.Second, 10 * time.Second
+	const step = 10 * time.Millisecond
+	for name, c := range map[string]struct {
+		fault func(*fakeredis.Node)
+		ttl   time.Duration
+		want  error
+	}{
+		"hang":                 {(*fakeredis.Node).Pause, defaultTTL + 2*margin, nil},
+		"restart":              {(*fakeredis.Node).Kill, defaultTTL + 2*margin, nil},
+		"hang, default TTL":    {(*fakeredis.Node).Pause, defaultTTL, redlock.ErrExpired},
+		"restart, default TTL": {(*fakeredis.Node).Kill, defaultTTL, redlock.ErrExpired},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransportsWith(t, 1, redlock.Config{TTL: c.ttl, Margin: margin}, func(t *testing.T, r *rig) {
+				lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+				for first := lock.Until(); lock.Until().Equal(first); { // the first renewal comes at a random time
+					faketime.Advance(step)
+					require.NoError(t, lock.Err())
+				}
+				until := lock.Until()
+				interval := min(c.ttl/3, lock.Remaining()/2)
+				faketime.Advance(interval*9/10 - 2*step) // jitter takes up to a tenth off the interval
+				require.Equal(t, "Until before the next renewal", lock.Until(), until)
+
+				c.fault(r.nodes[0])
+				faketime.Advance(4900 * time.Millisecond)
+				r.clearFaults(0)
+				faketime.Advance(2 * c.ttl)
+				require.ErrorIs(t, lock.Err(), c.want)
+			})
+		})
+	}
 }
