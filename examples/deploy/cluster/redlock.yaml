@@ -15,5 +15,6 @@ nodes:
 key_prefix: "lock:"
 
 # A failover takes about 20 seconds, and a renewed lock survives it with a TTL of more than twice that.
+# "redlock run" needs three times the failover, because it stops its command before the lock expires.
 # A cluster does not support restart_guard.
 ttl: 60s
