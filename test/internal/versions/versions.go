@@ -41,6 +41,7 @@ const (
 	WithDeployFiles  = "dfb022f28558f074120786267d13997c5119f651" // and scripts that are safe to replay from a file
 	WithLoginChecks  = "bcf4947af4712898f0ecdee66fefefd1c5a500ee" // doctor tries the login on the replicas
 	WithHostedAdvice = "6586e9fd060dda65d92020bcc53fbbaf4454bb8d" // doctor warns of a hosted primary's failover
+	WithGuardOutages = "234326346d4b1dad092ac9b6a4495987a639ca69" // a refusal of the guard's check is an outage
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -73,6 +74,7 @@ var Releases = []Release{
 	{WithDeployFiles, "96ab4cb7"},
 	{WithLoginChecks, "96ab4cb7"},
 	{WithHostedAdvice, "96ab4cb7"},
+	{WithGuardOutages, "96ab4cb7"},
 }
 
 // Current is the version of the working tree.
