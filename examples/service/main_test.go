@@ -154,6 +154,12 @@ func TestRun_InvalidCacheURL(t *testing.T) {
 		"redis://:1?secret@localhost",
 		"redis://:1#secret@localhost",
 		"redis://127.0.0.1,redis://:secret@127.0.0.2",
+		"redis://127.0.0.1,127.0.0.2",
+		"redis://127.0.0.1:6379,127.0.0.2:6379",
+		"redis://localhost,password=secret",
+		"redis://localhost&password=secret",
+		"redis://user:secret:6379",
+		"redis://localhost:99999",
 	} {
 		t.Setenv("CACHE_URL", rawURL)
 		err := run(t.Context(), slog.Default())

@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
+	"net/netip"
 	"net/url"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -30,13 +34,27 @@ func cacheOptions(rawURL string) (*redis.Options, error) {
 		return nil, errCacheURL
 	}
 	options, err := redis.ParseURL(rawURL)
-	if err != nil {
+	if err != nil || (options.Network == "tcp" && !validAddr(options.Addr)) {
 		return nil, errCacheURL
 	}
 	// Without this, go-redis ignores the context's deadline while it reads a reply,
 	// so a server that hangs would delay each call by seconds.
 	options.ContextTimeoutEnabled = true
 	return options, nil
+}
+
+// validAddr reports whether addr is one host and a port. go-redis also accepts a list of hosts or
+// "host,password=secret" as a host name, which the error of each call would then quote.
+func validAddr(addr string) bool {
+	if _, err := netip.ParseAddrPort(addr); err == nil {
+		return true
+	}
+	name, port, err := net.SplitHostPort(addr)
+	if err != nil || strings.ContainsAny(name, ",;:=") {
+		return false
+	}
+	_, err = strconv.ParseUint(port, 10, 16)
+	return err == nil
 }
 
 // A redisCache is a cache on one Redis server, which all instances share.

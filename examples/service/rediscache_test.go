@@ -41,6 +41,21 @@ func (f *fleet) useRedisCache() {
 	}
 }
 
+// The usual forms of go-redis's URLs are accepted.
+func TestCacheOptions(t *testing.T) {
+	for rawURL, wantAddr := range map[string]string{
+		"redis://my_cache":                        "my_cache:6379",
+		"redis://:6380":                           "localhost:6380",
+		"redis://[::1]:6380/1?pool_size=5":        "[::1]:6380",
+		"rediss://user:a%23b,c=@cache.example:80": "cache.example:80",
+		"unix:///run/redis.sock?db=1":             "/run/redis.sock",
+	} {
+		if options, err := cacheOptions(rawURL); err != nil || options.Addr != wantAddr {
+			t.Errorf("cacheOptions(%q) = %+v, %v, want the address %s", rawURL, options, err, wantAddr)
+		}
+	}
+}
+
 // Several instances cause one load, and the next one only when the entry has expired.
 func TestRedisCache_OneLoad(t *testing.T) {
 	withFleet(t, 20*time.Millisecond, func(t *testing.T, f *fleet) {
