@@ -252,6 +252,17 @@ func TestCached_LoaderCrashes(t *testing.T) {
 	}
 }
 
+// An instance that has waited for the lock keeps it through a load that is longer than its TTL.
+func TestCached_SlowLoadAfterWait(t *testing.T) {
+	withFleet(t, loadLockTTL+time.Second, func(t *testing.T, f *fleet) {
+		f.instances[3].cached(t.Context(), "key", func(context.Context) (string, error) {
+			f.start(t.Context(), 3, f.loadTime+slack)
+			return "", errors.New("failed")
+		})
+		f.wantLoads(1)
+	})
+}
+
 // A load that hangs is canceled, and stores nothing. The next instance gets the whole time for its own load.
 func TestCached_LoadHangs(t *testing.T) {
 	withFleet(t, maxLoad-time.Millisecond, func(t *testing.T, f *fleet) {
