@@ -74,6 +74,7 @@ func TestRedisCache_OneLoad(t *testing.T) {
 }
 
 // A server that is down or hangs delays a request by at most a second, on an open connection and on a new one.
+// The nodes fail with it, so the instances do not wait for each other.
 func TestRedisCache_Outage(t *testing.T) {
 	withOutages(t, 20*time.Millisecond, func(t *testing.T, f *fleet, failNodes func()) {
 		f.useRedisCache()
