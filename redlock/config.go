@@ -74,8 +74,8 @@ type Config struct {
 
 	// Margin is subtracted from the validity so that in-flight work can finish. The default is 0.
 	//
-	// A margin shortens the outage that a lock survives, so add twice the margin to the TTL. If that TTL
-	// exceeds a RestartGuard, first follow "Raising the guard" in docs/operations.md.
+	// A margin shortens the outage that a lock survives, so add twice the margin to the TTL, and to each
+	// [WithTTL]. If the result exceeds a RestartGuard, first follow "Raising the guard" in docs/operations.md.
 	Margin time.Duration
 
 	// KeyPrefix is prepended to resource names to form Redis keys. It has at most 64 KiB.
