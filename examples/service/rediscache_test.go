@@ -34,7 +34,8 @@ func newRedisCache(t *testing.T, q *redlocktest.Quorum, logger *slog.Logger) *re
 	return &redisCache{client: client, logger: logger}
 }
 
-// useRedisCache gives each instance a redisCache on the first node.
+// useRedisCache gives each instance a redisCache on the first node. Start at most five requests per instance:
+// if its pool is full, go-redis reuses a timer of an earlier test, which is a fatal error in fake time.
 func (f *fleet) useRedisCache() {
 	for _, s := range f.instances {
 		s.cache = newRedisCache(f.t, f.quorum, s.logger)
