@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
-	"net/netip"
 	"net/url"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/redlock"
 )
 
 const (
@@ -34,27 +32,17 @@ func cacheOptions(rawURL string) (*redis.Options, error) {
 		return nil, errCacheURL
 	}
 	options, err := redis.ParseURL(rawURL)
-	if err != nil || (options.Network == "tcp" && !validAddr(options.Addr)) {
+	if err != nil {
+		return nil, errCacheURL
+	}
+	// go-redis accepts a list of hosts or "host,password=secret" as a host name, which each error would then quote.
+	if _, err := redlock.ParseNode(options.Addr); err != nil && options.Network == "tcp" {
 		return nil, errCacheURL
 	}
 	// Without this, go-redis ignores the context's deadline while it reads a reply,
 	// so a server that hangs would delay each call by seconds.
 	options.ContextTimeoutEnabled = true
 	return options, nil
-}
-
-// validAddr reports whether addr is one host and a port. go-redis also accepts a list of hosts or
-// "host,password=secret" as a host name, which the error of each call would then quote.
-func validAddr(addr string) bool {
-	if _, err := netip.ParseAddrPort(addr); err == nil {
-		return true
-	}
-	name, port, err := net.SplitHostPort(addr)
-	if err != nil || strings.ContainsAny(name, ",;:=") {
-		return false
-	}
-	_, err = strconv.ParseUint(port, 10, 16)
-	return err == nil
 }
 
 // A redisCache is a cache on one Redis server, which all instances share.
