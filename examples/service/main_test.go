@@ -160,6 +160,7 @@ func TestRun_InvalidCacheURL(t *testing.T) {
 		"redis://localhost&password=secret",
 		"redis://user:secret:6379",
 		"redis://localhost:99999",
+		"unix:///run/redis.sock,password=secret",
 	} {
 		t.Setenv("CACHE_URL", rawURL)
 		err := run(t.Context(), slog.Default())

@@ -35,8 +35,8 @@ func cacheOptions(rawURL string) (*redis.Options, error) {
 	if err != nil {
 		return nil, errCacheURL
 	}
-	// go-redis accepts a list of hosts or "host,password=secret" as a host name, which each error would then quote.
-	if _, err := redlock.ParseNode(options.Addr); err != nil && options.Network == "tcp" {
+	// go-redis accepts a list of hosts or "host,password=secret" as an address, which each error would then quote.
+	if _, err := redlock.ParseNode(options.Addr); err != nil {
 		return nil, errCacheURL
 	}
 	// Without this, go-redis ignores the context's deadline while it reads a reply,
