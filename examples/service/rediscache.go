@@ -22,8 +22,8 @@ const (
 )
 
 // errCacheURL replaces the errors of the URL parsers, which can quote the password.
-var errCacheURL = errors.New("expected one URL such as redis://user:password@host:6379/0, " +
-	"with a percent-encoded password and only the options of go-redis")
+var errCacheURL = errors.New("expected one redis://, rediss:// or unix:// URL, " +
+	"such as redis://user:password@host:6379/0, with a percent-encoded password and only the options of go-redis")
 
 // cacheOptions returns the options for the client of a redisCache.
 func cacheOptions(rawURL string) (*redis.Options, error) {
