@@ -12,9 +12,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9/logging"
+
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
+
+func TestMain(m *testing.M) {
+	logging.Disable() // go-redis would log each dial of a server that a test has stopped
+	m.Run()
+}
 
 // A stubbornLedger takes a fixed time for its work, and ignores the context.
 type stubbornLedger struct {
