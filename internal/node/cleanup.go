@@ -13,6 +13,10 @@ const (
 	retrySpacing  = 20 * time.Millisecond // per pending release, which limits their rate
 	drainInterval = 5 * time.Millisecond
 	drainRetry    = 50 * time.Millisecond
+
+	// maxDoubtTime limits how long after the node's latest fault a release is repeated for a command that may still
+	// execute. Each fault starts that time again, so with a long TTL the repeats might never end.
+	maxDoubtTime = 15 * time.Minute
 )
 
 // Holds reports whether the node is known to have the key of rec.
