@@ -77,7 +77,7 @@ func (k *marker) detach(mark *redlock.Lock) error {
 func (k *marker) run(ctx context.Context, mark *redlock.Lock, fn func() error) error {
 	err := fn()
 	if errors.Is(err, ErrNotStarted) {
-		if removeErr := k.remove(ctx, mark); removeErr != nil {
+		if removeErr := k.remove(ctx, mark); removeErr != nil && !errors.Is(removeErr, redlock.ErrNotHeld) {
 			return fmt.Errorf("%w: %w", k.nameIn(err), removeErr)
 		}
 	}

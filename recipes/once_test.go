@@ -131,6 +131,21 @@ func TestOnce_Failure(t *testing.T) {
 	})
 }
 
+// If the mark has expired when the function reports ErrNotStarted, the error does not ask for its release.
+func TestOnce_NotStartedAfterMark(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		once := every(time.Minute, n.manager())
+		ran, err := once.Do(t.Context(), func(context.Context, *redlock.Lock) error {
+			faketime.Sleep(50 * time.Second)
+			n.wantKeys("job")
+			return recipes.ErrNotStarted
+		})
+		require.Equal(t, "ran", ran, false)
+		require.Equal(t, "the error", err, recipes.ErrNotStarted)
+		wantStart(t, true)(once.Do(t.Context(), work(0)))
+	})
+}
+
 // The run lock's TTL follows the period, or is the manager's if the settings rule that out.
 func TestOnce_TTL(t *testing.T) {
 	type scenario struct {
