@@ -22,6 +22,7 @@ func TestDetach_KeepsKeys(t *testing.T) {
 				lock := r.mustLock(r.Manager, "a", opts...)
 				require.NoError(t, lock.Detach())
 				requirelock.Ended(t, lock, redlock.ErrReleased)
+				require.ErrorContains(t, lock.Unlock(t.Context()), "detached")
 				require.Equal(t, "len(Held)", len(r.Held()), 0)
 				successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
 				require.NoError(t, err)
