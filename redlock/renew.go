@@ -162,7 +162,9 @@ func (m *Manager) nextRenewal(l *Lock) time.Duration {
 	interval := m.cfg.renewInterval(l.lease.ttl)
 	delay := interval - vote.Jitter(interval/10)
 	if !l.record.NoExpiry && !m.atMaxHold(l) {
-		delay += l.Remaining() - m.cfg.validity(l.lease.ttl) // Extend or Resume may have set another TTL
+		// Less time than the TTL gives, as after Resume, brings the renewal forward. More time must not postpone it,
+		// because a renewal also notices a loss, and repairs.
+		delay += min(l.Remaining()-m.cfg.validity(l.lease.ttl), 0)
 	}
 	return min(delay, maxRenewInterval-vote.Jitter(min(interval, maxRenewInterval)/5))
 }

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -186,6 +188,100 @@ func TestRenew_NotDelayedByIsHeld(t *testing.T) {
 	})
 }
 
+// A history acquires "a" with automatic renewal and the default TTL, and passes the lock to test.
+type history func(r *rig, test func(*redlock.Lock))
+
+func extendedToMinute(opts ...redlock.LockOption) history {
+	return func(r *rig, test func(*redlock.Lock)) {
+		lock := r.mustLock(r.Manager, "a", opts...)
+		r.mustExtend(lock, time.Minute)
+		test(lock)
+	}
+}
+
+func resumedWith(ttl time.Duration) history {
+	return func(r *rig, test func(*redlock.Lock)) {
+		first := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(ttl))
+		require.NoError(r.t, first.Detach())
+		lock, err := r.Resume(r.t.Context(), "a", first.Token(), redlock.WithAutoRenew())
+		require.NoError(r.t, err)
+		test(lock)
+	}
+}
+
+var histories = map[string]history{
+	"fresh":  func(r *rig, test func(*redlock.Lock)) { test(r.mustLock(r.Manager, "a", redlock.WithAutoRenew())) },
+	"Extend": extendedToMinute(redlock.WithAutoRenew()),
+	"ExtendBy": func(r *rig, test func(*redlock.Lock)) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		require.NoError(r.t, lock.ExtendBy(r.t.Context(), time.Hour))
+		test(lock)
+	},
+	"resumed with more": resumedWith(time.Hour),
+	"resumed with less": resumedWith(2 * time.Second),
+	"extended reader":   extendedToMinute(redlock.WithAutoRenew(), redlock.WithShared()),
+	"extended job": func(r *rig, test func(*redlock.Lock)) {
+		job := recipes.Job{Manager: r.Manager, Name: "a", Period: time.Hour}
+		ran, err := job.Run(r.t.Context(), func(_ context.Context, lock *redlock.Lock) error {
+			r.mustExtend(lock, time.Minute)
+			test(lock)
+			return nil
+		})
+		require.Equal(r.t, "ran", ran, true)
+		require.ErrorIs(r.t, err, redlock.ErrLost)
+	},
+}
+
+// Whatever time a lock has, it is renewed in each interval. That never shortens it, repairs it on a minority,
+// and notices that its keys were deleted.
+func TestRenew_AnyHistory(t *testing.T) {
+	t.Parallel()
+	for name, acquire := range histories {
+		for _, n := range []int{1, 3} {
+			for _, age := range []time.Duration{0, 20 * time.Second} {
+				t.Run(fmt.Sprintf("%s/%d nodes/after %v", name, n, age), func(t *testing.T) {
+					onBothTransports(t, n, func(t *testing.T, r *rig) {
+						acquire(r, func(lock *redlock.Lock) {
+							interval := lock.TTL() / 3
+							r.requireNeverShorter(lock, age)
+
+							for _, node := range r.nodes[n/2+1:] {
+								node.FlushAll()
+								faketime.Advance(interval)
+								r.requireKeys("a", n)
+								r.requireNeverShorter(lock, age)
+							}
+
+							require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(t.Context(), "a"))
+							faketime.Advance(interval)
+							require.ErrorIs(t, lock.Err(), redlock.ErrLost)
+						})
+					})
+				})
+			}
+		}
+	}
+}
+
+// requireNeverShorter requires that, for the time d, lock stays valid, its end never moves back, and its key
+// outlasts it on every node.
+func (r *rig) requireNeverShorter(lock *redlock.Lock, d time.Duration) {
+	r.t.Helper()
+	synctest.Wait()
+	until := lock.Until()
+	for end := time.Now().Add(d); ; faketime.Advance(500 * time.Millisecond) {
+		require.NoError(r.t, lock.Err())
+		requireAtLeast(r.t, "the change of Until", lock.Until().Sub(until), 0)
+		until = lock.Until()
+		for _, node := range r.nodes {
+			requireAtLeast(r.t, "PTTL", node.PTTL("a"), lock.Remaining())
+		}
+		if !time.Now().Before(end) {
+			return
+		}
+	}
+}
+
 // A node that missed the acquire and later replied with errors gets the key from a renewal.
 func TestRenew_AfterErrorReplies(t *testing.T) {
 	t.Parallel()
@@ -215,7 +311,7 @@ func TestRenew_RepairLastsAsLong(t *testing.T) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		require.NoError(t, lock.ExtendBy(t.Context(), time.Hour))
 		r.nodes[2].FlushAll()
-		faketime.Advance(time.Minute + time.Second) // it is confirmed once a minute
+		faketime.Advance(lock.TTL() / 3) // the renewal interval
 		require.Between(t, "PTTL on node 2", r.nodes[2].PTTL("a"), lock.Remaining(), lock.Remaining()+time.Minute)
 		faketime.Advance(20 * time.Second)
 		r.nodes[1].FlushAll()

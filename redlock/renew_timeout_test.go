@@ -122,10 +122,10 @@ func TestRenew_ReplyAfterExpiry(t *testing.T) {
 	t.Parallel()
 	onBothTransportsWith(t, 1, withSpecTimeout, func(t *testing.T, r *rig) {
 		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(900*time.Millisecond))
-		r.mustExtend(lock, time.Second) // the next renewal is due after about 400ms
+		r.mustExtend(lock, time.Second) // the next renewal is due after about 300ms
 		until := lock.Until()
-		r.nodes[0].SetDelay(0, 700*time.Millisecond)
-		faketime.Advance(1200 * time.Millisecond)
+		r.nodes[0].SetDelay(0, 800*time.Millisecond)
+		faketime.Advance(1150 * time.Millisecond)
 		r.requireKeys("a", 1) // the renewal has extended it
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 		require.Equal(t, "Until", lock.Until(), until)
