@@ -19,9 +19,9 @@ import (
 // A remoteCache fails if its context is done, as a cache on a server does.
 type remoteCache struct{ entries memoryCache }
 
-func (c *remoteCache) Get(ctx context.Context, key string) (string, bool) {
-	if ctx.Err() != nil {
-		return "", false
+func (c *remoteCache) Get(ctx context.Context, key string) (string, error) {
+	if err := ctx.Err(); err != nil {
+		return "", err
 	}
 	return c.entries.Get(ctx, key)
 }
@@ -30,6 +30,19 @@ func (c *remoteCache) Set(ctx context.Context, key, value string) {
 	if ctx.Err() == nil {
 		c.entries.Set(ctx, key, value)
 	}
+}
+
+// A coldCache is one instance's view of a cache, whose first Get fails.
+type coldCache struct {
+	cache
+	warm atomic.Bool
+}
+
+func (c *coldCache) Get(ctx context.Context, key string) (string, error) {
+	if !c.warm.Swap(true) {
+		return "", context.DeadlineExceeded
+	}
+	return c.cache.Get(ctx, key)
 }
 
 // A fleet is several instances that share a cache.
@@ -103,11 +116,14 @@ func (f *fleet) wantLoads(want int) {
 	}
 }
 
+// faults are the ways in which a server can fail.
+var faults = map[string]func(*redlocktest.Quorum, int){
+	"stopped": (*redlocktest.Quorum).StopNode, "paused": (*redlocktest.Quorum).PauseNode,
+}
+
 // withOutages runs a test with a function that stops all nodes, and with one that pauses them.
 func withOutages(t *testing.T, loadTime time.Duration, test func(t *testing.T, f *fleet, failNodes func())) {
-	for name, fail := range map[string]func(*redlocktest.Quorum, int){
-		"stopped": (*redlocktest.Quorum).StopNode, "paused": (*redlocktest.Quorum).PauseNode,
-	} {
+	for name, fail := range faults {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, loadTime, func(t *testing.T, f *fleet) {
 				test(t, f, func() {
@@ -172,6 +188,28 @@ func TestCached_Canceled(t *testing.T) {
 		f.start(ctx, 1, f.loadTime)
 		f.start(t.Context(), 500, f.loadTime+slack)
 		cancel()
+		f.wantLoads(1)
+	})
+}
+
+// If only the first Get of each instance fails, the lock still saves the other loads.
+func TestCached_FirstGetFails(t *testing.T) {
+	withFleet(t, 20*time.Millisecond, func(t *testing.T, f *fleet) {
+		f.replaceInstances(16, 0)
+		for _, s := range f.instances {
+			s.cache = &coldCache{cache: s.cache}
+		}
+		f.start(t.Context(), len(f.instances), f.loadTime+slack)
+		f.wantLoads(1)
+	})
+}
+
+// A request that is canceled before its first Get is not taken for a failure of the cache.
+func TestCached_CanceledEarly(t *testing.T) {
+	withFleet(t, time.Second, func(t *testing.T, f *fleet) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		f.start(ctx, len(f.instances), f.loadTime+slack)
 		f.wantLoads(1)
 	})
 }

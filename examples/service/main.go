@@ -11,8 +11,10 @@
 //	REDLOCK_NODES  the Redis servers, such as redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3.
 //	               Without it, the service uses nodes in its own memory.
 //	CACHE_URL      one Redis server for the cache, in the syntax of [redis.ParseURL], such as redis://10.0.0.4.
-//	               It may be one of the nodes only if all entries fit into its memory, because the locks of
-//	               payments need the policy noeviction. Without it, each instance has a cache in its own memory.
+//	               Its user needs access to the entries' keys, as with ~document:*. It must not be a member
+//	               of a cluster, or become a replica in a failover. It may be one of the nodes only if all
+//	               entries fit into its memory, because the locks of payments need the policy noeviction.
+//	               Without it, each instance has a cache in its own memory.
 //	ADDR           the address to listen on. The default is localhost:8080.
 package main
 

@@ -51,14 +51,17 @@ type redisCache struct {
 	logger *slog.Logger
 }
 
-func (c *redisCache) Get(ctx context.Context, key string) (string, bool) {
+func (c *redisCache) Get(ctx context.Context, key string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, cacheTimeout)
 	defer cancel()
 	value, err := c.client.Get(ctx, key).Result()
-	if err != nil && !errors.Is(err, redis.Nil) {
+	if errors.Is(err, redis.Nil) {
+		return "", errMiss
+	}
+	if err != nil {
 		c.logError(ctx, "cannot read from the cache", key, err)
 	}
-	return value, err == nil
+	return value, err
 }
 
 func (c *redisCache) Set(ctx context.Context, key, value string) {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"strconv"
@@ -34,11 +35,11 @@ func newRedisCache(t *testing.T, q *redlocktest.Quorum, logger *slog.Logger) *re
 	return &redisCache{client: client, logger: logger}
 }
 
-// useRedisCache gives each instance a redisCache on the first node. Start at most five requests per instance:
+// useRedisCache gives each instance a redisCache on the first node of q. Start at most five requests per instance:
 // if its pool is full, go-redis reuses a timer of an earlier test, which is a fatal error in fake time.
-func (f *fleet) useRedisCache() {
+func (f *fleet) useRedisCache(q *redlocktest.Quorum) {
 	for _, s := range f.instances {
-		s.cache = newRedisCache(f.t, f.quorum, s.logger)
+		s.cache = newRedisCache(f.t, q, s.logger)
 	}
 }
 
@@ -60,7 +61,7 @@ func TestCacheOptions(t *testing.T) {
 // Several instances cause one load, and the next one only when the entry has expired.
 func TestRedisCache_OneLoad(t *testing.T) {
 	withFleet(t, 20*time.Millisecond, func(t *testing.T, f *fleet) {
-		f.useRedisCache()
+		f.useRedisCache(f.quorum)
 		f.start(t.Context(), 20, f.loadTime+slack)
 		f.wantLoads(1)
 
@@ -75,10 +76,10 @@ func TestRedisCache_OneLoad(t *testing.T) {
 }
 
 // A server that is down or hangs delays a request by at most a second, on an open connection and on a new one.
-// The nodes fail with it, so the instances do not wait for each other.
+// The nodes fail with it.
 func TestRedisCache_Outage(t *testing.T) {
 	withOutages(t, 20*time.Millisecond, func(t *testing.T, f *fleet, failNodes func()) {
-		f.useRedisCache()
+		f.useRedisCache(f.quorum)
 		f.start(t.Context(), 1, f.loadTime) // only the first instance connects
 		f.wantLoads(1)
 
@@ -91,7 +92,23 @@ func TestRedisCache_Outage(t *testing.T) {
 	})
 }
 
-// An error is logged and counts as a miss. A missing entry and a canceled request are not logged.
+// If only the cache fails, the instances do not wait for each other, because none can pass on its value.
+func TestRedisCache_OnlyCacheFails(t *testing.T) {
+	for name, fail := range faults {
+		t.Run(name, func(t *testing.T) {
+			withFleet(t, 20*time.Millisecond, func(t *testing.T, f *fleet) {
+				server := redlocktest.New(t, 1)
+				f.replaceInstances(16, 0)
+				f.useRedisCache(server)
+				fail(server, 0)
+				f.start(t.Context(), len(f.instances), f.loadTime+time.Second)
+				f.wantLoads(len(f.instances))
+			})
+		})
+	}
+}
+
+// Only a missing entry is a miss. A failure is logged, unless its request was canceled.
 func TestRedisCache_Log(t *testing.T) {
 	for name, tc := range map[string]struct {
 		hangs, canceled bool
@@ -114,8 +131,9 @@ func TestRedisCache_Log(t *testing.T) {
 				if tc.canceled {
 					cancel()
 				}
-				if value, found := c.Get(ctx, "key"); found {
-					t.Errorf("Get = %q, want a miss", value)
+				wantMiss := !tc.hangs && !tc.canceled
+				if value, err := c.Get(ctx, "key"); err == nil || errors.Is(err, errMiss) != wantMiss {
+					t.Errorf("Get = %q, %v, want an error, which is a miss: %v", value, err, wantMiss)
 				}
 				c.Set(ctx, "key", "value")
 				if strings.Count(log.String(), "\n") != tc.wantLines {
