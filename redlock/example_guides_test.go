@@ -315,13 +315,15 @@ func Example_threeForms() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer func() {
+		if err := m.Unlock(ctx, lock); err != nil {
+			log.Println(err)
+		}
+	}()
 	fmt.Println("valid for", lock.Remaining()) // almost 10s
 	if err := m.Extend(ctx, lock, time.Minute); err != nil {
 		log.Println(err)
-		return // Close releases the lock
+		return
 	}
 	fmt.Println(m.IsLocked(ctx, "invoice:42")) // true if anyone holds it
-	if err := m.Unlock(ctx, lock); err != nil {
-		log.Fatal(err)
-	}
 }

@@ -102,11 +102,13 @@ func ExampleManager_TryLock() {
 		fmt.Println("acquire failed:", err)
 		return
 	}
+	defer func() {
+		if err := lock.Unlock(ctx); err != nil {
+			fmt.Println("release failed:", err)
+		}
+	}()
 	if err := writeReport(lock.Context(ctx)); err != nil { // that context is canceled if the lock ends
 		fmt.Println("the report failed:", err)
-	}
-	if err := lock.Unlock(ctx); err != nil {
-		fmt.Println("release failed:", err)
 	}
 	// Output: writing the report
 }

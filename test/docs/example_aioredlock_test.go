@@ -31,9 +31,14 @@ func Example_aioredlockAfter() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer func() {
+		if err := m.Unlock(ctx, lock); err != nil {
+			log.Println(err)
+		}
+	}()
 	if err := m.Extend(ctx, lock, 0); err != nil { // 0 means the lock's own TTL
 		log.Println(err)
-		return // Close releases the lock
+		return
 	}
 	locked, err := m.IsLocked(ctx, "report")
 	if err != nil {
@@ -41,7 +46,4 @@ func Example_aioredlockAfter() {
 		return
 	}
 	fmt.Println("locked:", locked, "valid:", lock.Valid())
-	if err := m.Unlock(ctx, lock); err != nil {
-		log.Fatal(err)
-	}
 }

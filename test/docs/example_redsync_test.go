@@ -30,10 +30,12 @@ func Example_redsyncBefore() {
 		log.Println("acquire failed:", err)
 		return
 	}
+	defer func() {
+		if ok, err := mutex.UnlockContext(ctx); !ok {
+			log.Println("release failed:", err)
+		}
+	}()
 	writeReport(ctx)
-	if ok, err := mutex.UnlockContext(ctx); !ok {
-		log.Println("release failed:", err)
-	}
 }
 
 func Example_redsyncAfter() {
@@ -54,8 +56,10 @@ func Example_redsyncAfter() {
 		log.Println("acquire failed:", err)
 		return
 	}
+	defer func() {
+		if err := lock.Unlock(ctx); err != nil {
+			log.Println("release failed:", err)
+		}
+	}()
 	writeReport(lock.Context(ctx)) // canceled if the lock expires
-	if err := lock.Unlock(ctx); err != nil {
-		log.Println("release failed:", err)
-	}
 }
