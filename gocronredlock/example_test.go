@@ -27,14 +27,20 @@ func Example_withoutAdapter() {
 	s.Start()
 	done := make(chan string, 1)
 	defer func() { fmt.Println(<-done) }()
-	writeReport := func(context.Context, *redlock.Lock) error {
+	writeReport := func(context.Context) error {
 		done <- "wrote the report"
 		return nil
 	}
 
 	hourly := recipes.Job{Manager: m, Name: "report", Period: time.Hour}
 	task := gocron.NewTask(func(ctx context.Context) {
-		if _, err := hourly.Run(ctx, writeReport); err != nil {
+		_, err := hourly.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+			// The lock is renewed even if the run hangs, which would stop the job on all machines.
+			ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
+			defer cancel()
+			return writeReport(ctx)
+		})
+		if err != nil {
 			fmt.Println(err) // gocron would discard it
 		}
 	})
@@ -79,6 +85,9 @@ func ExampleLocker() {
 	task := gocron.NewTask(func(ctx context.Context) {
 		ctx, cancel := locker.Context(ctx, "report") // canceled if the lock is lost
 		defer cancel()
+		// The lock is renewed even if the run hangs, which would stop the job on all machines.
+		ctx, cancelTimeout := context.WithTimeout(ctx, 30*time.Minute)
+		defer cancelTimeout()
 		writeReport(ctx)
 	})
 	_, err = s.NewJob(gocron.DurationJob(time.Hour), task, gocron.WithEventListeners(onSkip),
@@ -123,6 +132,9 @@ func ExampleElector() {
 	task := gocron.NewTask(func(ctx context.Context) {
 		ctx, cancel := elector.Context(ctx) // canceled if the lock is lost
 		defer cancel()
+		// The lock is renewed even if the run hangs, which would stop the job on all machines.
+		ctx, cancelTimeout := context.WithTimeout(ctx, 30*time.Minute)
+		defer cancelTimeout()
 		writeReport(ctx)
 	})
 	_, err = s.NewJob(gocron.DurationJob(time.Hour), task,
