@@ -30,6 +30,10 @@ func ExampleLock_Context_inTime() {
 			return
 		}
 	}
+	if lock.Remaining() < 5*time.Second { // WithMaxHold or a short TTL can limit the extension
+		fmt.Println("no transfer: too little time is left")
+		return
+	}
 	fmt.Println("there is time for the transfer:", within.Err() == nil)
 	// Output: there is time for the transfer: true
 }
