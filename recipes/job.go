@@ -67,6 +67,8 @@ const (
 //   - The job has no period.
 //   - The manager's RestartGuard or RenewInterval does not allow the default TTL.
 //   - The manager's Margin is more than half of the default TTL, and Config.TTL is longer than that default.
+//
+// A period under 12 seconds gives a TTL under 3 seconds, with which a brief stall of Redis can cancel a run.
 type Job struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs

@@ -231,7 +231,7 @@ func ExampleLock_Extend() {
 		return ctx.Err()
 	}
 
-	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second))
+	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second)) // enough for three pages
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -240,8 +240,11 @@ func ExampleLock_Extend() {
 	working := lock.Context(ctx) // canceled if the lock ends
 	for page := range 3 {
 		if err := lock.Extend(ctx, 0); err != nil { // resets the TTL to 30s
-			fmt.Println("stopping:", err)
-			return
+			if !lock.Valid() {
+				fmt.Println("stopping:", err)
+				return
+			}
+			fmt.Println("not extended:", err) // the lock can outlast a short outage
 		}
 		if err := writePage(working, page); err != nil {
 			fmt.Println("stopping:", err)

@@ -24,7 +24,8 @@ import (
 // [Manager.Resume].
 //
 // If readers and a writer can reach different nodes, the readers may not see the writer in the queue, and can
-// starve it.
+// starve it. A writer that gives up passes its place to the next writer of its manager, so later writers can
+// keep a reader waiting.
 func WithShared() LockOption { return sharedOption{} }
 
 // All values of sharedOption are equal, so that the recipes can look for it among their options.

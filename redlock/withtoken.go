@@ -18,7 +18,7 @@ import (
 //
 // The nodes cannot tell two uses of a token apart, so prefer one that is unique to each acquisition.
 // Another manager may use it, even for an attempt that fails, only once Unlock has returned nil,
-// the lock's TTL has passed or its holder has exited.
+// the lock has expired on the nodes or its holder has exited.
 // If Unlock returns [ErrNoQuorum], call it again.
 // After [ErrAlreadyHeld], [Manager.Resume] can take over the lock if its holder has exited or detached.
 //
