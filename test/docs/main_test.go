@@ -47,6 +47,12 @@ func newManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
 	for i := range cfg.Nodes {
 		cfg.Nodes[i].ConnectTimeout = nodeTimeout
 	}
+	return openManager(t, cfg)
+}
+
+// openManager returns a manager with exactly the given settings, which is closed when the test ends.
+func openManager(t *testing.T, cfg redlock.Config) *redlock.Manager {
+	t.Helper()
 	m, err := redlock.New(cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { m.Close(context.Background()) })
