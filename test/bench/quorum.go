@@ -114,7 +114,7 @@ func newManager(tb testing.TB, cfg redlock.Config) *redlock.Manager {
 		}
 	})
 	if cfg.RestartGuard > 0 {
-		require.NoError(tb, m.Admit(tb.Context()))
+		servers.Admit(tb, m)
 	}
 	return m
 }

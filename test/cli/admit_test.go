@@ -46,7 +46,7 @@ func TestAdmit_Raise(t *testing.T) {
 		b.write(file, fmt.Sprintf("nodes: %q\n%s\n", b.nodes, settings))
 	}
 	const long = "redlock run -n --config new.yaml --ttl 1h job true"
-	b.run("redlock admit --yes --config old.yaml", 0, `"a:"`, "10m")
+	b.runAdmit("redlock admit --yes --config old.yaml", `"a:"`, "10m")
 	b.run(long, 69, "the TTL exceeds", "run 'redlock admit'")
 	b.run("redlock admit -y --config new.yaml", 0, `"a:"`, "1h")
 	b.run(long, 0)

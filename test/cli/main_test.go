@@ -8,6 +8,7 @@
 package cli_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -161,5 +162,18 @@ func (b *bed) admit() {
 	m, err := redlock.New(redlock.Config{Nodes: nodes, RestartGuard: restartGuard, NodeTimeout: require.Deadline})
 	require.NoError(b, err)
 	defer m.Close(b.Context())
-	require.NoError(b, m.Admit(b.Context()))
+	servers.Admit(b, m)
+}
+
+// runAdmit is like [servers.Admit] for a command line with "redlock admit". It requires that texts appear in order.
+func (b *bed) runAdmit(line string, texts ...string) {
+	b.Helper()
+	require.Eventually(b, func() error {
+		p := b.start(line)
+		if p.status() != 0 || strings.Contains(p.output, "warning") {
+			return errors.New(p.output)
+		}
+		p.wait(0, texts...)
+		return nil
+	})
 }

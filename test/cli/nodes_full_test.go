@@ -160,13 +160,7 @@ func (f *fleet) startBehindSentinel() {
 
 func (f *fleet) startServices() {
 	cfg := f.configure(f.nodes)
-	require.Eventually(f, func() error { // Admit refuses a new server that is slow to reply
-		p := f.bed.start("redlock admit --yes --config config.json")
-		if p.status() != 0 || strings.Contains(p.output, "warning") {
-			return errors.New(p.output)
-		}
-		return nil
-	})
+	f.bed.runAdmit("redlock admit --yes --config config.json")
 	for i := range f.services {
 		f.services[i] = f.startService(cfg)
 	}

@@ -251,7 +251,7 @@ func TestACL_FenceAndGuard(t *testing.T) {
 		Nodes:     []redlock.Node{{Host: "127.0.0.1", Port: server.Port, Username: "locker", Password: "secret"}},
 		KeyPrefix: "lock:", RestartGuard: time.Minute,
 	})
-	require.NoError(t, m.Admit(t.Context()))
+	servers.Admit(t, m)
 	lock, err := m.TryLock(t.Context(), "a", redlock.WithFence())
 	require.NoError(t, err)
 	if lock.Fence() == 0 {

@@ -125,8 +125,7 @@ func startHostedPrimary(t *testing.T, cfg redlock.Config, node nodeAt) *hostedPr
 	h.holder = h.connect(node(t, "redis://"+h.holderRoute.Addr))
 	h.rival = h.connect(node(t, "redis://"+h.endpoint.Addr))
 	if cfg.RestartGuard > 0 {
-		// Admit passes over a server that is so new that it may have started after the call.
-		require.Eventually(t, func() error { return h.holder.Admit(t.Context()) })
+		servers.Admit(t, h.holder)
 	}
 	return h
 }

@@ -54,8 +54,7 @@ func startPasswordChange(t *testing.T) *passwordChange {
 		Masters: []string{"locks"}, Replicas: 2, Master: servers.Options{Password: "secret", Durable: true},
 	})
 	p := &passwordChange{sentinels, t, sentinels.Groups[0]}
-	m := p.connect("secret")
-	require.Eventually(t, func() error { return m.Admit(t.Context()) }) // it refuses a server that is slow to reply
+	servers.Admit(t, p.connect("secret"))
 	return p
 }
 

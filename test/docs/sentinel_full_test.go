@@ -79,8 +79,8 @@ func startSentinelHosts(t *testing.T, change func(*redlock.Config)) *sentinelHos
 	change(&cfg)
 	h.holder = h.startApplication(cfg)
 	h.waiter = h.startApplication(cfg)
-	if cfg.RestartGuard > 0 { // Admit refuses a new server that is slow to reply, as it may have restarted
-		require.Eventually(t, func() error { return h.holder.Admit(t.Context()) })
+	if cfg.RestartGuard > 0 {
+		servers.Admit(t, h.holder.Manager)
 	}
 	require.Eventually(t, func() error { return h.waiter.Ping(t.Context()) })
 	return h

@@ -112,7 +112,7 @@ func TestFinalizer_Guard(t *testing.T) {
 	for i := range 2 {
 		m := openConfig(t, patient(redlock.Config{Nodes: []redlock.Node{node}, RestartGuard: longTTL}))
 		if i == 0 {
-			admit(t, m)
+			servers.Admit(t, m)
 		}
 		before := s.written.Load()
 		require.NoError(t, cycle(t.Context(), m, "first"))

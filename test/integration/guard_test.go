@@ -56,12 +56,6 @@ func guarded(name string, guard time.Duration) redlock.Config {
 	return redlock.Config{KeyPrefix: "lock:" + name + ":", TTL: guard, RestartGuard: guard}
 }
 
-// admit retries Admit, which refuses a new server that is slow to reply, as it may have restarted.
-func admit(t *testing.T, m *redlock.Manager) {
-	t.Helper()
-	require.Eventually(t, func() error { return m.Admit(t.Context()) })
-}
-
 func tryJob(t *testing.T, m *redlock.Manager) error {
 	_, err := m.TryLock(t.Context(), "job")
 	return err
@@ -71,7 +65,7 @@ func tryJob(t *testing.T, m *redlock.Manager) error {
 func TestGuard_Raise(t *testing.T) {
 	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
-		admit(t, q.open(t, guarded("a", time.Minute)))
+		servers.Admit(t, q.open(t, guarded("a", time.Minute)))
 		raised := q.manager(t, guarded("a", time.Hour))
 		lock, err := raised.TryLock(t.Context(), "short", redlock.WithTTL(time.Minute), redlock.WithFence())
 		require.NoError(t, err)
@@ -82,7 +76,7 @@ func TestGuard_Raise(t *testing.T) {
 			t.Errorf("PTTL = %v, want at most the old guard", ttl)
 		}
 		require.Eventually(t, func() error { // Admit returns nil for a node that votes, even if it cannot admit it
-			admit(t, raised)
+			servers.Admit(t, raised)
 			return cycle(t.Context(), raised, newResource(t))
 		})
 		require.NoError(t, lock.Extend(t.Context(), time.Hour))
@@ -95,14 +89,14 @@ func TestGuard_TwoServices(t *testing.T) {
 	t.Parallel()
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
 		long := q.open(t, guarded("long", time.Hour))
-		admit(t, long)
+		servers.Admit(t, long)
 		require.NoError(t, tryJob(t, long))
 		q.servers[0].Restart(t)
 		short := q.open(t, guarded("short", time.Second))
 		require.Eventually(t, func() error { return tryJob(t, short) })
 		_, err := q.open(t, guarded("long", time.Hour)).TryLock(t.Context(), "job", redlock.WithTTL(time.Second))
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		admit(t, long) // so that Close reaches the node
+		servers.Admit(t, long) // so that Close reaches the node
 	})
 }
 
@@ -121,7 +115,7 @@ func TestGuard_RestartDuringAdmit(t *testing.T) {
 			observer := q.open(t, cfg) // an older one would report the result of its last probe
 			defer closeManager(t, observer)
 			err := observer.Ping(t.Context())
-			// As in admit, a call may refuse the node. Any further call could admit the restarted server.
+			// A call may refuse the new server. Any further call could admit the restarted server.
 			if err != nil && returned {
 				admitted = start()
 			}
@@ -139,7 +133,7 @@ func TestGuard_ShortLivedProcesses(t *testing.T) {
 	withGuardACL(t, 1, func(t *testing.T, q *quorum) {
 		cfg := guarded("a", time.Second)
 		first := q.open(t, cfg)
-		admit(t, first)
+		servers.Admit(t, first)
 		closeManager(t, first)
 		q.servers[0].Restart(t)
 		restarted := time.Now()
@@ -158,7 +152,7 @@ func TestGuard_FirstReplica(t *testing.T) {
 	t.Parallel()
 	q := own(t, 1, servers.Options{Config: []string{"repl-diskless-sync-delay 0"}})
 	m := q.open(t, redlock.Config{RestartGuard: time.Hour})
-	admit(t, m)
+	servers.Admit(t, m)
 	q.servers[0].StartReplica(t, q.servers[0].Port, servers.Options{})
 	q.lock(t, m)
 }
@@ -181,7 +175,7 @@ func TestGuard_FreedBacklog(t *testing.T) {
 				cfg := patient(guarded("a", time.Hour))
 				cfg.Nodes = []redlock.Node{parse(t, s.URI())}
 				m := openConfig(t, cfg)
-				admit(t, m)
+				servers.Admit(t, m)
 				lock := acquire(t, m, "held")
 
 				s.FreeBacklog(t)
@@ -203,7 +197,7 @@ func TestGuard_RestartWithoutData(t *testing.T) {
 	cfg := redlock.Config{TTL: 3 * time.Second, RestartGuard: 3 * time.Second}
 	onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
 		q := newQuorum(t, servers.StartN(t, kind, 3, servers.Options{}))
-		admit(t, q.open(t, cfg))
+		servers.Admit(t, q.open(t, cfg))
 		m, other := q.manager(t, cfg), q.manager(t, cfg)
 		lock := acquireRetrying(t, m, "a")
 		require.NoError(t, m.Ping(t.Context())) // follows the acquire on each connection
@@ -237,7 +231,7 @@ func TestGuard_WritesRefused(t *testing.T) {
 					pair := servers.StartN(t, kind, 2, servers.Options{Config: []string{"repl-diskless-sync no"}})
 					old, promoted := pair[0], pair[1]
 					cfg := guarded("a", time.Second)
-					admit(t, newQuorum(t, pair[:1]).open(t, cfg))
+					servers.Admit(t, newQuorum(t, pair[:1]).open(t, cfg))
 					promoted.CopyFrom(t, old)
 					endRefusal := replyFaults[code].begin(t, promoted)
 
