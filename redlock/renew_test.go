@@ -217,6 +217,15 @@ var histories = map[string]history{
 		require.NoError(r.t, lock.ExtendBy(r.t.Context(), time.Hour))
 		test(lock)
 	},
+	"Extend that a minority has missed": func(r *rig, test func(*redlock.Lock)) {
+		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		minority := r.nodes[len(r.nodes)/2+1:]
+		each(minority, (*fakeredis.Node).Kill)
+		r.mustExtend(lock, time.Hour)
+		each(minority, (*fakeredis.Node).Start) // with the key and its short TTL
+		faketime.Advance(lock.TTL() / 3)
+		test(lock)
+	},
 	"resumed with more": resumedWith(time.Hour),
 	"resumed with less": resumedWith(2 * time.Second),
 	"extended reader":   extendedToMinute(redlock.WithAutoRenew(), redlock.WithShared()),
