@@ -21,7 +21,7 @@ const (
 // or after a planned restart that kept the data. It returns the result of [Manager.Ping].
 //
 // A server that has only just started stays quarantined if its first reply takes over about 250ms, because it may
-// have restarted during the call. Call Admit again in that case.
+// have restarted during the call. A second call then admits it.
 func (m *Manager) Admit(ctx context.Context) error {
 	if m.cfg.RestartGuard == 0 {
 		return configErrorf("restart_guard", "is not set, so there is no quarantine to end")

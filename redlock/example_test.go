@@ -231,7 +231,7 @@ func ExampleLock_Extend() {
 		return ctx.Err()
 	}
 
-	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second)) // enough for three pages
+	lock, err := m.TryLock(ctx, "report", redlock.WithTTL(30*time.Second)) // at least three times what a page takes
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -116,8 +116,8 @@ func (m *Manager) TryLock(ctx context.Context, resource string, opts ...LockOpti
 // before it repairs the others. A call with a short deadline can fail with ErrNoQuorum meanwhile, and should
 // be retried.
 //
-// The nodes can keep the key for the whole ttl even if the call fails, or if WithMaxHold cuts it short. On an
-// existing client, a node that has restarted may be repaired only by the second call.
+// The nodes can keep the key for the whole ttl even if the call fails, or if WithMaxHold cuts the extension short.
+// On an existing client, it can take two calls to repair a node that has restarted.
 func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) error {
 	if ttl < 0 {
 		return configErrorf("ttl", "expected 0 (the lock's own TTL) or more, got %v", ttl)

@@ -40,7 +40,7 @@ func (s *service) cached(ctx context.Context, key string, load func(context.Cont
 		ctx := context.WithoutCancel(ctx) // one canceled request must not fail the others
 
 		// Lock only after a miss, because a cache that fails cannot pass on the holder's value.
-		// If the first Get decided that, one timeout on each instance would make them all load.
+		// Read again to decide that, or one timeout on each instance would make them all load.
 		value, err := s.cache.Get(ctx, key)
 		if errors.Is(err, errMiss) {
 			unlock := s.lockEntry(ctx, key)
