@@ -28,6 +28,20 @@ func TestRepair_SparesOtherHolder(t *testing.T) {
 	})
 }
 
+// A repaired key lasts as long as the lock, even if that is longer than the lock's TTL. The lock is not renewed,
+// because a renewal would prolong a key that is too short.
+func TestRepair_ExtraTime(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a")
+		r.mustExtend(lock, time.Hour)
+		r.nodes[2].FlushAll()
+		require.NoError(t, lock.Extend(t.Context(), 0))
+		faketime.Advance(rtt)
+		require.Between(t, "PTTL on node 2", r.nodes[2].PTTL("a"), lock.Remaining(), time.Hour)
+	})
+}
+
 // Waiters do not starve repair.
 func TestRepair_BesideWaiters(t *testing.T) {
 	t.Parallel()
