@@ -14,7 +14,6 @@ import (
 	"unsafe"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
@@ -246,12 +245,8 @@ func (n *network) observedManager(out *output, onClients bool) *redlock.Manager 
 			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: node.Address(), Dialer: n.net.DialContext})
 			continue
 		}
-		client := redis.NewClient(&redis.Options{
-			Addr: node.Address(), Dialer: n.net.DialContext, Protocol: 2, DisableIdentity: true,
-			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
-		})
+		client := n.newClient(n.net.NewHost(), node)
 		client.AddHook(tracer{})
-		n.t.Cleanup(func() { _ = client.Close() })
 		cfg.Nodes = append(cfg.Nodes, redlock.Client(client))
 	}
 	keep := func(e redlock.LockEvent) { out.add(e.Resource, e.Err) }

@@ -190,7 +190,8 @@ func (j Job) run(
 		return false, err
 	}
 	t := &trigger{
-		lock:    newRunLock(j.Manager, j.Name, j.Period, opts),
+		// The first attempt does not wait, so a loop of calls would otherwise overtake the waiters again and again.
+		lock:    newRunLock(j.Manager, j.Name, j.Period, withOptions(opts, redlock.WithoutBarging())),
 		marker:  marker{m: cmp.Or(j.MarkManager, j.Manager), resource: j.Name + ":run:" + identity},
 		markTTL: markTTL,
 		fn:      fn,

@@ -10,6 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -22,9 +25,10 @@ var errJob = errors.New("job failed")
 
 // A network is three in-memory nodes in fake time.
 type network struct {
-	t     *testing.T
-	net   *fakeredis.Net
-	nodes []*fakeredis.Node
+	t         *testing.T
+	net       *fakeredis.Net
+	nodes     []*fakeredis.Node
+	onClients bool // processes reach the nodes through go-redis clients
 }
 
 func simulate(t *testing.T, test func(*testing.T, *network)) {
@@ -56,13 +60,27 @@ type process struct {
 
 func (n *network) start(cfg redlock.Config, opts ...redlock.Option) process {
 	host := n.net.NewHost()
-	for i := range n.nodes {
-		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprint("node", i), Dialer: host.DialContext})
+	for i, node := range n.nodes {
+		if n.onClients {
+			cfg.Nodes = append(cfg.Nodes, redlock.Client(n.newClient(host, node)))
+		} else {
+			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprint("node", i), Dialer: host.DialContext})
+		}
 	}
 	m, err := redlock.New(cfg, opts...)
 	require.NoError(n.t, err)
 	n.t.Cleanup(func() { m.Close(n.t.Context()) })
 	return process{m, host}
+}
+
+// newClient returns a go-redis client on host, which is closed when the test ends.
+func (n *network) newClient(host *fakeredis.Host, node *fakeredis.Node) *redis.Client {
+	client := redis.NewClient(&redis.Options{
+		Addr: node.Address(), Dialer: host.DialContext, Protocol: 2, DisableIdentity: true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+	})
+	n.t.Cleanup(func() { _ = client.Close() })
+	return client
 }
 
 func (n *network) manager() *redlock.Manager { return n.start(redlock.Config{}).m }
