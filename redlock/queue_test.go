@@ -478,7 +478,8 @@ func TestQueue_LocalWaiter(t *testing.T) {
 	})
 }
 
-// TryLock takes a free lock although others wait, unless WithoutBarging is set.
+// TryLock takes a free lock although others wait, unless WithoutBarging is set. So does Lock with a wait of 0 or a
+// single attempt.
 func TestQueue_Barging(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
@@ -488,6 +489,13 @@ func TestQueue_Barging(t *testing.T) {
 		r.mustUnlock(held)
 		_, err := r.TryLock(t.Context(), "a", redlock.WithoutBarging())
 		require.ErrorIs(t, err, redlock.ErrTaken)
+		for _, opt := range []redlock.LockOption{redlock.WithWait(0), redlock.WithAttempts(1)} {
+			start := time.Now()
+			lock, err := r.Lock(t.Context(), "a", opt)
+			require.NoError(t, err)
+			require.Equal(t, "duration of Lock", time.Since(start), rtt)
+			r.mustUnlock(lock)
+		}
 		r.mustLock(r.Manager, "a")
 		r.mustLock(r.Manager, "b", redlock.WithoutBarging())
 	})
