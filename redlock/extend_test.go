@@ -71,6 +71,35 @@ func TestExtend_KeepsLongerTTL(t *testing.T) {
 	})
 }
 
+// If a node has missed a long extension, a later one makes its key outlast the lock, and adds no validity for that.
+func TestExtend_CoversExtraTime(t *testing.T) {
+	t.Parallel()
+	for name, opts := range map[string][]redlock.LockOption{
+		"plain":   nil,
+		"renewed": {redlock.WithAutoRenew()}, // but the calls put off every renewal
+		"reader":  {redlock.WithShared()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				lock := r.mustLock(r.Manager, "a", opts...)
+				behind := r.nodes[2]
+				behind.FailWith("evalsha", "LOADING Redis is loading the dataset in memory")
+				r.mustExtend(lock, time.Hour)
+				behind.FailWith("evalsha", "")
+				require.Between(t, "PTTL of the node that missed it", behind.PTTL("a"), time.Second, 2*lock.TTL())
+
+				until := lock.Until()
+				for range 20 {
+					require.NoError(t, lock.Extend(t.Context(), 0))
+					faketime.Advance(time.Second)
+					require.Between(t, "PTTL", behind.PTTL("a"), lock.Remaining(), time.Hour)
+				}
+				require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
+			})
+		})
+	}
+}
+
 // Extend of a lock that has expired or was released fails without a request.
 func TestExtend_EndedLock(t *testing.T) {
 	t.Parallel()

@@ -87,9 +87,7 @@ func (m *Manager) onDue(l *Lock) {
 func (m *Manager) renew(l *Lock) {
 	l.lease.doubleRepairDelay() // repairAfter resets it once every node has confirmed the lock
 	c := confirmation{lock: l, op: "renew", start: time.Now(), ttl: l.lease.ttl}
-	sent := c // the validity still counts from c.ttl
-	sent.ttl = m.renewalTTL(l)
-	op := sent.nodeOp()
+	op := c.nodeOp()
 	op.Background = true
 	r := m.quorum.Send(op)
 	l.lease.setRenewal(r)
@@ -99,16 +97,6 @@ func (m *Manager) renew(l *Lock) {
 	}
 	m.scheduleIn(l, max(timeout.Deciding, timeout.Straggler))
 	r.When(vote.Tally.Decided, func() { m.finishRenewal(c, r) })
-}
-
-// renewalTTL returns the TTL that a renewal sends. It covers any extra time of l, because a node that has missed
-// a long extension would otherwise keep a short key, which is never repaired.
-func (m *Manager) renewalTTL(l *Lock) time.Duration {
-	left := l.Remaining()
-	if l.record.NoExpiry || left <= m.cfg.validity(l.lease.ttl) {
-		return l.lease.ttl
-	}
-	return min(m.cfg.ttlFor(left), m.cfg.maxTTL())
 }
 
 // checkRenewal times out a renewal that the silent nodes would decide, so that the lock can be repaired.
