@@ -43,6 +43,7 @@ const (
 	WithHostedAdvice = "6586e9fd060dda65d92020bcc53fbbaf4454bb8d" // doctor warns of a hosted primary's failover
 	WithGuardOutages = "234326346d4b1dad092ac9b6a4495987a639ca69" // a refusal of the guard's check is an outage
 	WithRedisCache   = "67d703ddeeae40787c60c8384ede62ac001b4d39" // the example service has a cache on Redis
+	WithExtraTime    = "6e460db3fcc7cd325a09117a59469020090860ec" // a lock with extra time is renewed in every interval
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -77,6 +78,7 @@ var Releases = []Release{
 	{WithHostedAdvice, "96ab4cb7"},
 	{WithGuardOutages, "96ab4cb7"},
 	{WithRedisCache, "96ab4cb7"},
+	{WithExtraTime, "96ab4cb7"},
 }
 
 // Current is the version of the working tree.
