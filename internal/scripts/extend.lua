@@ -20,7 +20,8 @@ if ttl < 0 then
 elseif left < 0 or ttl == 0 then
   return replica_error(true) or 1
 elseif left < ttl then
-  redis.call('PEXPIRE', KEYS[1], ttl)
+  -- Pass the text, because Redis 7.2.0 to 7.2.4 turn a number such as 100000000 into 1e+8 (redis/redis#13115).
+  redis.call('PEXPIRE', KEYS[1], ARGV[2])
 else
   -- Write although nothing changes, because WAIT covers only writes. KEEPTTL is exact, whereas PTTL
   -- rounds down on a server with a finer clock. But only PEXPIRE works when memory is full.
