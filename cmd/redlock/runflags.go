@@ -21,6 +21,7 @@ The exit status is that of COMMAND, or:
   69   no quorum                    126  COMMAND is not executable
   71   operating system error       127  COMMAND was not found
 Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).
+A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
 
 A forwarded SIGTERM goes to the process group of COMMAND first. Any other
 descendant gets it once its parent has exited, or after --grace. That group

@@ -3,8 +3,14 @@
 package cli_test
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -19,4 +25,63 @@ func TestManual_Examples(t *testing.T) {
 		ran := strings.Contains(b.run(line, 0), "the script ran")
 		require.Equal(t, line+": ran the script", ran, strings.Contains(line, "job.sh"))
 	}
+}
+
+// With the manual's crontab line on two machines, one of them dumps, and then either reports or alerts. The other
+// leaves its file alone.
+func TestManual_Crontab(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/jobs.md")
+	require.NoError(t, err)
+	match := regexp.MustCompile(`(?m)^30 4 \* \* \* (.*\./dump.*)$`).FindSubmatch(page)
+	require.Equal(t, "docs/jobs.md has the line", match != nil, true)
+	line := strings.NewReplacer("/usr/local/bin/", "", "/etc/", "").Replace(string(match[1]))
+
+	for name, c := range map[string]struct {
+		dump string
+		want cronResult
+	}{
+		"dump succeeds": {"echo new", cronResult{output: "report\n", file: "new\n"}},
+		"dump fails":    {"echo partial; exit 1", cronResult{output: "alert\n", file: "partial\n"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			got := newBed(t, 1).runCrontab(line, c.dump)
+			skipped := cronResult{file: "old\n"}
+			if !slices.Contains(got, c.want) || !slices.Contains(got, skipped) {
+				t.Errorf("the machines have %q, want %q and %q", got, c.want, skipped)
+			}
+		})
+	}
+}
+
+// A cronResult is what a crontab line has printed on one machine, and what it has left in db.sql.
+type cronResult struct{ output, file string }
+
+// runCrontab runs line on two machines within one period of a minute. dump is the code of the program ./dump.
+func (b *bed) runCrontab(line, dump string) (results []cronResult) {
+	b.Helper()
+	period := func() time.Time { return time.Now().Add(2 * time.Second).Truncate(time.Minute) } // see Job.Run
+	var machines []*bed
+	for range 2 {
+		m := &bed{T: b.T, dir: b.TempDir()}
+		m.write("redlock.yaml", fmt.Sprintf("nodes: %q\n", b.nodes))
+		m.write("line", line)
+		m.write("dump", "#!/bin/sh\n"+dump)
+		m.write("report", "#!/bin/sh\necho report")
+		m.write("alert", "#!/bin/sh\necho alert")
+		m.write("db.sql", "old\n")
+		machines = append(machines, m)
+	}
+	first := period()
+	for i, p := range []*process{machines[0].start("sh line"), machines[1].start("sh line")} {
+		output := p.wait(0)
+		file, err := os.ReadFile(filepath.Join(machines[i].dir, "db.sql"))
+		require.NoError(b, err)
+		results = append(results, cronResult{output: output, file: string(file)})
+	}
+	if !period().Equal(first) { // unlike cron, the test can start at the end of a period
+		require.NoError(b, b.servers[0].Client.FlushAll(b.Context()).Err())
+		return b.runCrontab(line, dump)
+	}
+	return results
 }
