@@ -86,6 +86,8 @@ type Job struct {
 	// 100 periods, between an hour and a week, or to 35 days without a period. The nodes store one key for
 	// each remembered run, Name+":run:"+identity.
 	//
+	// Raising it does not extend existing marks, so a backfill can then repeat runs that were already forgotten.
+	//
 	// RunKey, and RunAt without a period, reject a retention that probably lacks its unit, as Run does a period.
 	Retention time.Duration
 
@@ -116,6 +118,8 @@ func (j Job) Run(
 // RunAt runs the job for the time at which it was scheduled, or for the period that contains it if
 // Period is set. Unlike with Run, a trigger that arrives in a later period still counts for its own.
 // RunAt does not wait for a time in the future, and rejects one that is further ahead than Retention.
+//
+// Without a period, all machines must pass the same instant, to the nanosecond.
 func (j Job) RunAt(
 	ctx context.Context, scheduled time.Time, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {

@@ -146,7 +146,7 @@ func (f *scheduleFlags) explain(err error) error {
 	case bad.Field == "Retention":
 		return &redlock.ConfigError{Field: "--retention", Msg: "the run's mark would not have a usable TTL"}
 	case bad.Field == "scheduled":
-		return &redlock.ConfigError{Field: "--at", Msg: bad.Msg + "; see --retention"}
+		return &redlock.ConfigError{Field: "--at", Msg: bad.Msg + "; to run it anyway, raise --retention"}
 	}
 	return err
 }

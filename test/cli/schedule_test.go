@@ -68,7 +68,8 @@ func TestSchedule_LateTrigger(t *testing.T) {
 	b.run(at(-time.Minute), 9)
 	b.run(at(0), 0, "ran")
 	b.requireKeys(0)
-	b.run(at(-200*time.Hour), 78, "--at", "retention")
+	b.run(at(-200*time.Hour), 78, "--at", "to run it anyway, raise --retention")
+	b.run(strings.Replace(at(-200*time.Hour), "--at", "--retention 300h --at", 1), 0, "ran")
 }
 
 // A run that an earlier one blocks is reported without a terminal, and can start later.
