@@ -14,8 +14,8 @@ const (
 	drainInterval = 5 * time.Millisecond
 	drainRetry    = 50 * time.Millisecond
 
-	// maxDoubtTime limits how long after the node's latest fault a release is repeated for a command that may still
-	// execute. Each fault starts that time again, so with a long TTL the repeats might never end.
+	// maxDoubtTime limits how long a release is repeated for a command that may still execute. The time counts from
+	// the node's last command that got no reply, so with a long TTL and no limit the repeats might never end.
 	maxDoubtTime = 15 * time.Minute
 )
 
