@@ -84,6 +84,7 @@ func TestCluster_Failover(t *testing.T) {
 	onEachKind(t, servers.Flavors(), func(t *testing.T, kind servers.Kind) {
 		c := servers.StartCluster(t, kind, servers.ClusterOptions{})
 		c.AwaitRestartable(t, c.Masters[0])
+		avoidShardsBug(t, c)
 		key := c.Key(t, c.Masters[0], t.Name())
 		node := parse(t, c.Masters[0].URI()) // the only seed is the master that fails
 		node.Replicas = 1
@@ -115,6 +116,17 @@ func TestCluster_Failover(t *testing.T) {
 			t.Errorf("fencing token %d follows %d", next.Fence(), lock.Fence())
 		}
 	})
+}
+
+// avoidShardsBug denies CLUSTER SHARDS on the series 7.2 and 7.4, as docs/compatibility.md advises. After a failover,
+// their early versions omit the shard's slots, which a user's cluster client then cannot route.
+func avoidShardsBug(t *testing.T, c *servers.Cluster) {
+	t.Helper()
+	for _, s := range c.Servers {
+		if version := s.Version(t.Context()); strings.Contains(version, " 7.2.") || strings.Contains(version, " 7.4.") {
+			require.NoError(t, s.Client.ACLSetUser(t.Context(), "default", "-cluster|shards").Err())
+		}
+	}
 }
 
 // A process can start beside a shard that the cluster has marked as failed, and its calls for that
