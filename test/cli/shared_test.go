@@ -28,13 +28,27 @@ func TestRun_Shared(t *testing.T) {
 	b.run("redlock unlock --config patient.json -y job", 0, "held by 1 reader")
 	b.requireKeys(0)
 	readers[1].send("\n")
-	readers[1].wait(0, "lost")
+	// A late node can bring a renewal forward, which notices the loss before the command exits.
+	if status := readers[1].status(); status != 0 && status != 75 {
+		t.Fatalf("the second reader: status %d, want 0 or 75:\n%s", status, readers[1].output)
+	}
+	readers[1].expect("lost")
 
 	b.hold()
 	b.run("redlock run -sn job true", 1)
 	for _, flags := range []string{"--fence", "--every 1m", "--id x", "--once 1m"} {
 		b.run("redlock run -s "+flags+" job -- true", 64, "-s cannot be combined")
 	}
+}
+
+// A loss that only the release finds is reported, and does not change the status of the command.
+func TestRun_SharedLostAtRelease(t *testing.T) {
+	b := newBed(t, 1)
+	p := b.start(`redlock run --ttl 1h -s job -- sh -c 'echo ready; read line'`)
+	p.expect("ready")
+	b.run("redlock unlock -y job", 0, "held by 1 reader")
+	p.send("\n")
+	p.wait(0, "lost")
 }
 
 // Unlock does not end a reader that has entered since the user was asked.
