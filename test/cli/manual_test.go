@@ -28,7 +28,7 @@ func TestManual_Examples(t *testing.T) {
 }
 
 // With the manual's crontab line on two machines, one of them dumps, and then either reports or alerts. The other
-// leaves its file alone.
+// leaves its file alone. If they cannot use the nodes, both alert.
 func TestManual_Crontab(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/jobs.md")
@@ -52,6 +52,15 @@ func TestManual_Crontab(t *testing.T) {
 			}
 		})
 	}
+	t.Run("wrong password", func(t *testing.T) {
+		b := newBed(t, 1)
+		b.nodes = strings.Replace(b.nodes, password, "wrong", 1)
+		for _, got := range b.runCrontab(line, "echo new") {
+			if !strings.HasSuffix(got.output, "alert\n") || got.file != "old\n" {
+				t.Errorf("a machine has %q, want an alert and the old file", got)
+			}
+		}
+	})
 }
 
 // A cronResult is what a crontab line has printed on one machine, and what it has left in db.sql.
