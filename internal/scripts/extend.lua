@@ -27,7 +27,7 @@ else
   -- rounds down on a server with a finer clock. But only PEXPIRE works when memory is full.
   local reply = redis.pcall('SET', KEYS[1], value, 'XX', 'KEEPTTL')
   if type(reply) == 'table' and reply.err then
-    redis.call('PEXPIRE', KEYS[1], left)
+    redis.call('PEXPIRE', KEYS[1], string.format('%.0f', left))
   end
 end
 return 1
