@@ -95,9 +95,24 @@ func TestExtend_CoversExtraTime(t *testing.T) {
 					require.Between(t, "PTTL", behind.PTTL("a"), lock.Remaining(), time.Hour)
 				}
 				require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
+
+				r.mustExtend(lock, 2*time.Hour) // its own TTL is the longer one
+				r.requireNeverShorter(lock, 0)
 			})
 		})
 	}
+}
+
+// The TTL that covers the extra time stays within the restart guard, although it is rounded up.
+func TestExtend_ExtraTimeAtGuard(t *testing.T) {
+	t.Parallel()
+	cfg := redlock.Config{RestartGuard: 16 * time.Second, DriftFactor: 0.3} // these round to 16.001s
+	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Admit(t.Context()))
+		lock := r.mustLock(r.Manager, "a")
+		r.mustExtend(lock, cfg.RestartGuard)
+		require.NoError(t, lock.Extend(t.Context(), 0))
+	})
 }
 
 // Extend of a lock that has expired or was released fails without a request.
