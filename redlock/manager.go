@@ -118,7 +118,7 @@ func (m *Manager) TryLock(ctx context.Context, resource string, opts ...LockOpti
 //
 // The nodes can keep the key for the whole ttl even if the call fails, or if WithMaxHold cuts the extension short.
 // On an existing client, it can take two calls to repair a node that has restarted. To keep a lock alive, pass 0 or
-// at least its own TTL: with less, the key can expire early on a node that has missed an earlier extension.
+// at least the lock's TTL. With less, the key can expire before the lock on a node that has missed an extension.
 func (m *Manager) Extend(ctx context.Context, lock *Lock, ttl time.Duration) error {
 	if ttl < 0 {
 		return configErrorf("ttl", "expected 0 (the lock's own TTL) or more, got %v", ttl)

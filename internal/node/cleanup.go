@@ -15,7 +15,8 @@ const (
 	drainRetry    = 50 * time.Millisecond
 
 	// maxDoubtTime limits how long a release is repeated for a command that may still execute. The time counts from
-	// the node's last command that got no reply, so with a long TTL and no limit the repeats might never end.
+	// the node's last command that got no reply. Each such command starts it again, so without this limit the
+	// repeats for a long TTL might never end.
 	maxDoubtTime = 15 * time.Minute
 )
 
