@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,8 +25,8 @@ import (
 // frequentRenewal has the default timeouts. It renews early, so that a test need not wait for its long TTL.
 var frequentRenewal = redlock.Config{TTL: require.Deadline, RenewInterval: time.Second}
 
-// Calls and renewals succeed while the 30 goroutines that the manual allows compute on one CPU. Most kinds of node
-// also tolerate 100 or 150, beside which a reply waits longer for its turn than a manager waits for a silent server.
+// Calls and renewals succeed while 30 goroutines, the most that the manual allows, compute on one CPU. Most kinds of
+// node also tolerate 100 or 150, beside which a reply waits longer for a CPU than a manager waits for a silent server.
 func TestBusyCPU_HealthyServers(t *testing.T) {
 	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {
 		kinds := addrs.kinds(t, new(lossyNetwork))
@@ -45,13 +46,7 @@ func TestBusyCPU_HealthyServers(t *testing.T) {
 
 // workWhileComputing checks that a call and all renewals succeed on each kind of node beside n computing goroutines.
 func workWhileComputing(t *testing.T, kinds nodesByKind, n int) {
-	holders := kinds.hold(t, frequentRenewal, redlock.WithHooks(redlock.Hooks{
-		Renewed: func(e redlock.LockEvent) {
-			if e.Err != nil {
-				t.Errorf("a renewal has failed: %v", e.Err)
-			}
-		},
-	}))
+	holders := kinds.hold(t, frequentRenewal, reportFailedRenewals(t))
 	compute(t, n)
 	noWork := func(context.Context, *redlock.Lock) error { return nil }
 	forEachHolder(t, holders, func(h holder) error {
@@ -60,6 +55,51 @@ func workWhileComputing(t *testing.T, kinds nodesByKind, n int) {
 		}
 		return nextRenewal(h.lock)
 	})
+}
+
+func reportFailedRenewals(t *testing.T) redlock.Option {
+	return redlock.WithHooks(redlock.Hooks{
+		Renewed: func(e redlock.LockEvent) {
+			if e.Err != nil {
+				t.Errorf("a renewal has failed: %v", e.Err)
+			}
+		},
+	})
+}
+
+// A renewal succeeds although the client has to connect first, and each round trip of that waits for a CPU. With 20
+// busy goroutines, that takes longer than a manager waits for a silent server.
+func TestBusyCPU_NewConnection(t *testing.T) {
+	onOneCPU(t, func(t *testing.T, addrs busyAddrs) {
+		const maxIdleTime = time.Millisecond // so that each renewal needs a new connection
+		var singleDialer, clusterDialer slowDialer
+		single := &redis.Options{Addr: addrs.Plain[0], Dialer: singleDialer.dial, ConnMaxIdleTime: maxIdleTime}
+		cluster := &redis.ClusterOptions{Addrs: addrs.Cluster, Dialer: clusterDialer.dial, ConnMaxIdleTime: maxIdleTime}
+		holders := nodesByKind{
+			plainClient:      {borrow(t, redis.NewClient(single))},
+			"cluster client": {borrow(t, redis.NewClusterClient(cluster))},
+		}.hold(t, frequentRenewal, reportFailedRenewals(t))
+		singleDialer.dialed.Store(false)
+		clusterDialer.dialed.Store(false)
+		compute(t, 20)
+		for range 2 {
+			forEachHolder(t, holders, func(h holder) error { return nextRenewal(h.lock) })
+		}
+		require.Equal(t, "the client has connected", singleDialer.dialed.Load(), true)
+		require.Equal(t, "the cluster client has connected", clusterDialer.dialed.Load(), true)
+	})
+}
+
+// A slowDialer waits for a CPU as often as a dial with DNS and TLS does.
+type slowDialer struct{ dialed atomic.Bool }
+
+func (d *slowDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	d.dialed.Store(true)
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	for range 4 {
+		runtime.Gosched()
+	}
+	return conn, err
 }
 
 // While four goroutines compute on one CPU, replies wait longer than a short NodeTimeout, and still renew a lock.

@@ -33,6 +33,7 @@ type pipeline struct {
 	// The transport's mutex guards these.
 	startedAt   time.Time
 	silence     link.Silence
+	extension   time.Duration // of its timeout; see busy.go
 	abandonedAt time.Time
 	firstLoad   poolLoad // at the first tick at which the pools were full
 	lastLoad    poolLoad // at the last one
@@ -114,7 +115,7 @@ func (pl *pipeline) isWaitingForRoom(r *route) bool {
 	}
 	behindOthers := pl.trackLoad(r.loadFor(pl.ctx, pl.commands[0].key))
 	first := pl.first.Load()
-	unwritten := first != nil && !first.written.Load()
+	unwritten := first != nil && first.argsCalls.Load() == 0
 	return behindOthers || unwritten && r.isPoolFull() // blocking commands fill a pool without making hits
 }
 
@@ -218,5 +219,5 @@ func (t *Transport) turnedAway(c *onceCmd) bool {
 	}
 	_, replied := errors.AsType[redis.Error](err)
 	unexplained := err != nil && !replied && !neverSent(err) && !link.IsDisconnect(err) && !link.IsTimeout(err)
-	return unexplained && !c.written.Load() && t.route.Load().hasLimiter()
+	return unexplained && c.argsCalls.Load() == 0 && t.route.Load().hasLimiter()
 }

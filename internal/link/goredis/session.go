@@ -12,16 +12,17 @@ import (
 // A session lasts from a handshake until something suggests that the server has changed.
 type session struct {
 	server  link.Server
-	timeout time.Duration // of a pipeline
+	timeout time.Duration // of a pipeline, unless the process is busy
 	ctx     context.Context
 	end     context.CancelCauseFunc
 
 	recovered chan struct{} // capacity 1; signals that a shard has recovered
 
 	// The transport's mutex guards these.
-	worked    bool
-	beating   bool // a heartbeat has no result yet
-	checkedAt time.Time
+	worked       bool
+	beating      bool // a heartbeat has no result yet
+	checkedAt    time.Time
+	maxArgsCalls int32 // see mayBeConnecting
 }
 
 // runSession is a [link.Session].
@@ -75,19 +76,15 @@ func (t *Transport) serve(s *session) {
 	}
 }
 
-// If a yield takes longer than maxYield, the process is short of CPU, and the tick does not count as silence. A
-// pipeline may have to connect first, which takes several such turns of the scheduler.
-const maxYield = 2 * link.Tick
-
 func (t *Transport) tickShards(s *session) {
 	start := time.Now()
 	link.YieldToReplies()
-	starved := time.Since(start) > maxYield
+	delay := time.Since(start)
 	t.mu.Lock()
 	defer t.mu.UnlockAndRun()
 	for _, shard := range t.shards {
-		if t.current == s && !starved {
-			shard.expireLocked() // can end the session
+		if t.current == s {
+			shard.expireLocked(delay) // can end the session
 		}
 		if t.current == s {
 			shard.tickLocked()

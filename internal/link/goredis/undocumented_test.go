@@ -174,9 +174,9 @@ func TestUndocumented_TooLate(t *testing.T) {
 		require.NoError(t, errors.Join(pipe.Process(t.Context(), late), pipe.Process(t.Context(), timely)))
 		go pipe.Exec(t.Context())
 		synctest.Wait()
-		require.Equal(t, "written before there is a connection", timely.written.Load(), false)
+		require.Equal(t, "written before there is a connection", timely.argsCalls.Load() > 0, false)
 		faketime.Advance(time.Second)
-		require.Equal(t, "written", timely.written.Load(), true)
+		require.Equal(t, "written", timely.argsCalls.Load() > 0, true)
 		require.Equal(t, "keys", fmt.Sprint(server.Keys()), "[timely]")
 	})
 }
