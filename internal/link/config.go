@@ -28,6 +28,8 @@ type Config struct {
 	Client     redis.UniversalClient // the user's client; if set, replaces all of the above
 	BareClient redis.UniversalClient // Client without its wrappers
 
+	FetchesCredentials bool // connecting waits for the user's code, in Credentials or in Client
+
 	Scripts   ScriptSet
 	KeyPrefix string // of the keys that the ACL allows
 

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 	"unicode"
 
 	"github.com/redis/go-redis/v9"
@@ -34,12 +36,13 @@ const (
 
 const requiresTLS = "requires TLS (" + EnableTLS + ")"
 
-// knownFaults recognizes faults by the error texts of go-redis, crypto/tls and servers.
+// knownFaults recognizes faults by the error texts of go-redis, crypto/tls and servers, because a hook or an OnConnect
+// can drop an error's type. A pattern must not match what a token service says, such as PERMISSION_DENIED.
 var knownFaults = []struct{ pattern, setting, problem string }{
 	{"redis: (can't parse|invalid reply)|unexpected reply", "", "is not a Redis server, or " + requiresTLS},
 	{"unencrypted connection is prohibited", "tls", requiresTLS}, // Redis Cloud
-	{"WRONGPASS|NOAUTH|invalid password|without any password", "password", "rejected the user name or password"},
-	{"DENIED", "password", "is in protected mode and needs a password"},
+	{"WRONGPASS|NOAUTH|ERR invalid password|without any password", "password", "rejected the user name or password"},
+	{"DENIED .*protected mode", "password", "is in protected mode and needs a password"},
 	{"NOPERM", "username", "denied the handshake to this ACL user"},
 	{"DB index|SELECT is not allowed", "db", "has no such database"},
 	{"cluster support disabled", "cluster", "is not a cluster"},
@@ -75,6 +78,15 @@ var clientRemedies = map[string]string{
 // ErrNoConnection is the cause of a timeout that ended before the server had replied to a handshake.
 var ErrNoConnection = errors.New("no connection")
 
+// NoConnection returns the error for a server that has not replied to a handshake within d. If connecting has to fetch
+// the credentials, their source may have used up that time.
+func NoConnection(d time.Duration, fetchesCredentials bool) error {
+	if fetchesCredentials {
+		return fmt.Errorf("%w within %v, including the time to fetch the credentials", ErrNoConnection, d)
+	}
+	return fmt.Errorf("%w within %v", ErrNoConnection, d)
+}
+
 // An AnnouncedError is a failure to connect to an address that a Sentinel or a cluster has announced. The
 // configuration does not show that address, and it may be reachable only within the servers' network.
 type AnnouncedError struct {
@@ -105,8 +117,11 @@ func (cfg *Config) Explain(err error) error {
 	if errors.Is(err, ErrOtherServer) {
 		return &Fault{Problem: "is a load balancer or a host name with several masters: " + err.Error()}
 	}
+	if IsHTTPError(err) { // an outage of another service
+		return fmt.Errorf("connect: %w", Sanitize(err))
+	}
 	if IsTimeout(err) {
-		return fmt.Errorf("%w within %v%s", ErrNoConnection, cfg.ConnectTimeout, cfg.hint(err))
+		return fmt.Errorf("%w%s", NoConnection(cfg.ConnectTimeout, cfg.FetchesCredentials), cfg.hint(err))
 	}
 	if expired := expiredCertificate(err); expired != nil { // an outage, because only the server can renew it
 		return fmt.Errorf("connect: %w", expired)
@@ -183,6 +198,9 @@ func asDialError(err error) error {
 // and echoed input, which may contain a password. The result matches no context error, because
 // the transport's timeouts are not the caller's.
 func Sanitize(err error) error {
+	if request, ok := errors.AsType[*url.Error](err); ok {
+		return sanitizeRequest(request)
+	}
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		return serverError(reply.Error())
 	}

@@ -1,0 +1,318 @@
+package redlock_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/auth"
+	"github.com/redis/go-redis/v9/maintnotifications"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+const (
+	tokenURL        = "https://us3r:s3cret@tokens.example:8200/v1/s3cret?key=s3cret"
+	tokenRequest    = "request to https://tokens.example:8200: "
+	credentialsTime = ", including the time to fetch the credentials"
+)
+
+// A login is the user's code that fetches a token.
+type login func(context.Context) (username, password string, err error)
+
+// Subscribe makes a login a StreamingCredentialsProvider. That gets no context, so it has its own timeout.
+func (l login) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	username, password, err := l(ctx)
+	return auth.NewBasicCredentials(username, password), func() error { return nil }, err
+}
+
+// onConnect wraps its error, because go-redis unwraps it.
+func (l login) onConnect(ctx context.Context, conn *redis.Conn) error {
+	_, password, err := l(ctx)
+	if err == nil {
+		err = conn.Auth(ctx, password).Err()
+	}
+	if err != nil {
+		return fmt.Errorf("log in: %w", err)
+	}
+	return nil
+}
+
+// A tokenService is an HTTP transport that fails every request.
+type tokenService func(context.Context) error
+
+func (s tokenService) RoundTrip(r *http.Request) (*http.Response, error) { return nil, s(r.Context()) }
+
+func failingService(err error) tokenService { return func(context.Context) error { return err } }
+
+func silentService(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// requesting returns a login that sends a request to service. A timeout of 0 means none.
+func requesting(service tokenService, url string, timeout time.Duration) login {
+	return func(ctx context.Context) (string, string, error) {
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
+		if err == nil {
+			_, err = (&http.Client{Transport: service, Timeout: timeout}).Do(request)
+		}
+		return "", "", fmt.Errorf("fetch the token: %w", err)
+	}
+}
+
+func failingRequest(cause error) login { return requesting(failingService(cause), tokenURL, 0) }
+
+func returning(password string, err error) login {
+	return func(context.Context) (string, string, error) { return "", password, err }
+}
+
+// loginPlaces has the places in which a node can log in. Each leads to server, which is a cluster of one member if
+// the name says so.
+var loginPlaces = map[string]func(r *rig, server string, l login) redlock.Node{
+	"address": func(_ *rig, _ string, l login) redlock.Node {
+		return redlock.Node{Host: nodeHost(0), Credentials: l}
+	},
+	"Sentinel": func(r *rig, server string, l login) redlock.Node {
+		r.net.StartSentinel(r.t, "10.0.1.1:26379", server)
+		return redlock.Node{Sentinels: []string{"10.0.1.1"}, Master: "m", Credentials: l}
+	},
+	"cluster": func(_ *rig, server string, l login) redlock.Node {
+		return redlock.Node{Cluster: []string{server}, Credentials: l}
+	},
+	"client": func(r *rig, _ string, l login) redlock.Node {
+		return redlock.Client(r.newClient(redis.Options{CredentialsProviderContext: l}))
+	},
+	"streaming client": func(r *rig, _ string, l login) redlock.Node {
+		return redlock.Client(r.newClient(redis.Options{StreamingCredentialsProvider: l}))
+	},
+	"OnConnect": func(r *rig, _ string, l login) redlock.Node {
+		return redlock.Client(r.newClient(redis.Options{OnConnect: l.onConnect}))
+	},
+	"cluster client": func(r *rig, server string, l login) redlock.Node {
+		client := redis.NewClusterClient(&redis.ClusterOptions{
+			Addrs: []string{server}, Dialer: r.net.DialContext, Protocol: 2, CredentialsProviderContext: l,
+			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
+		})
+		r.t.Cleanup(func() {
+			_ = client.Close()
+			faketime.Sleep(10 * time.Second) // go-redis does not wait for its reloads
+		})
+		return redlock.Client(client)
+	},
+}
+
+// A loginFailure is a way in which a login fails, and the error that it must give.
+type loginFailure struct {
+	login login
+	reply string // of the server to every command; empty if it is healthy
+	want  string
+	field string // of the ConfigError; empty for an outage
+}
+
+var loginFailures = map[string]loginFailure{
+	"permission denied": {
+		login: returning("", errors.New("403 PERMISSION_DENIED")), want: "403 PERMISSION_DENIED",
+	},
+	"invalid password": {
+		login: returning("", errors.New("400: invalid password")), want: "400: invalid password",
+	},
+	"refused": {
+		login: failingRequest(&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}),
+		want:  tokenRequest + syscall.ECONNREFUSED.Error(),
+	},
+	"unknown host": {
+		login: failingRequest(&net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host"}}),
+		want:  tokenRequest + "lookup: no such host",
+	},
+	"cut off": {
+		login: failingRequest(io.EOF), want: tokenRequest + "the server closed the connection",
+	},
+	"reset": {
+		login: failingRequest(&net.OpError{Op: "read", Err: syscall.ECONNRESET}),
+		want:  tokenRequest + "read: " + syscall.ECONNRESET.Error(),
+	},
+	"own timeout": {
+		login: requesting(silentService, tokenURL, 100*time.Millisecond), want: tokenRequest + "no reply in time",
+	},
+	"unknown CA": {
+		login: failingRequest(&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}),
+		want:  tokenRequest + "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+	},
+	"expired certificate": {
+		login: func(ctx context.Context) (string, string, error) {
+			cert := &x509.Certificate{RawIssuer: []byte("CA")}
+			expired := x509.CertificateInvalidError{Cert: cert, Reason: x509.Expired, Detail: time.Now().String()}
+			return failingRequest(expired)(ctx)
+		},
+		want: tokenRequest + "x509: certificate has expired or is not yet valid",
+	},
+	"invalid URL": {
+		login: requesting(silentService, "https://us3r:s3cret/x@tokens.example", 0), want: "request to an invalid URL",
+	},
+	"URL without a host": {
+		login: requesting(failingService(errors.New("no host")), "/v1?key=s3cret", 0), want: "request: no host",
+	},
+	"context ends": {
+		login: requesting(silentService, tokenURL, 0), want: "no connection within 2s" + credentialsTime,
+	},
+	"rejected token": {
+		login: returning("s3cret", nil), want: "rejected the user name or password", field: "nodes[0].password",
+	},
+	"rejected by a proxy": {
+		login: returning("token", nil), reply: "ERR invalid password",
+		want: "rejected the user name or password", field: "nodes[0].password",
+	},
+	"protected Redis": {
+		login: returning("token", nil), reply: "DENIED Redis is running in protected mode because ...",
+		want: "is in protected mode and needs a password", field: "nodes[0].password",
+	},
+	"protected Valkey": {
+		login: returning("token", nil), reply: "DENIED Running in protected mode because ...",
+		want: "is in protected mode and needs a password", field: "nodes[0].password",
+	},
+}
+
+// A failure of the user's own login is an outage that names its cause, and only a refusal by the server is a
+// ConfigError. Neither shows a secret, and the manager works once the login does.
+func TestLogin_Fails(t *testing.T) {
+	t.Parallel()
+	for place, newNode := range loginPlaces {
+		t.Run(place, func(t *testing.T) {
+			t.Parallel()
+			forEachCase(t, 1, redlock.Config{}, loginFailures, func(t *testing.T, r *rig, c loginFailure) {
+				if place == "OnConnect" { // it is not known to fetch credentials
+					c.want = strings.TrimSuffix(c.want, credentialsTime)
+				}
+				server := r.nodes[0]
+				if strings.HasPrefix(place, "cluster") {
+					server = r.net.StartCluster(t, 1).Shards()[0].Master()
+				}
+				server.SetPassword("token")
+				if c.reply != "" {
+					always(fakeredis.Action{Reply: "-" + c.reply + "\r\n"})(server)
+				}
+				outage, endOutage := context.WithCancel(t.Context())
+				defer endOutage()
+				node := newNode(r, server.Address(), func(ctx context.Context) (string, string, error) {
+					if outage.Err() != nil {
+						return "", "token", nil
+					}
+					ctx, cancel := context.WithCancel(ctx) // a cluster client reloads its slots without a deadline
+					defer context.AfterFunc(outage, cancel)()
+					defer cancel()
+					return c.login(ctx)
+				})
+				var log strings.Builder
+				logger := slog.New(slog.NewTextHandler(&log, nil))
+				m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}}, redlock.WithLogger(logger))
+
+				for range 2 { // while it connects, and when it is down
+					_, err := m.TryLock(t.Context(), "a")
+					c.check(t, err)
+					faketime.Advance(10 * time.Second)
+				}
+				endOutage()
+				server.OnCommand(nil)
+				faketime.Advance(5 * time.Second)
+				r.mustUnlock(r.mustLock(m, "a"))
+
+				require.NoError(t, m.Close(t.Context()))
+				require.Between(t, "logged outages", strings.Count(log.String(), "node is down"), 1, 2)
+				if strings.Contains(log.String(), "s3cret") {
+					t.Errorf("the log shows a secret: %s", &log)
+				}
+			})
+		})
+	}
+}
+
+var redisAdvice = regexp.MustCompile(`perhaps|firewall|TLSConfig|protected mode|twemproxy`)
+
+// check requires that err is the error of a call during this failure.
+func (c loginFailure) check(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, redlock.ErrNoQuorum)
+	require.NotErrorIs(t, err, context.DeadlineExceeded, context.Canceled)
+	var field string
+	if bad, ok := errors.AsType[*redlock.ConfigError](err); ok {
+		field = bad.Field
+	}
+	text := err.Error()
+	mayAdvise := c.field != "" || strings.HasPrefix(c.want, "no connection")
+	switch {
+	case field != c.field:
+		t.Errorf("TryLock = %v, want a ConfigError only for the field %q", err, c.field)
+	case strings.Count(text, c.want) != 1, strings.Count(text, credentialsTime) > 1:
+		t.Errorf("TryLock = %v, want %q once", err, c.want)
+	case strings.Contains(text, "s3cret"), strings.Contains(text, "us3r"):
+		t.Errorf("TryLock = %v, want no secret", err)
+	case !mayAdvise && redisAdvice.MatchString(text):
+		t.Errorf("TryLock = %v, want no advice about Redis", err)
+	}
+}
+
+// A timeout names the credentials only if connecting has to fetch them. The hints about the server follow.
+func TestLogin_SilentServer(t *testing.T) {
+	t.Parallel()
+	type silence struct {
+		node func(*rig) redlock.Node
+		want string
+	}
+	const (
+		timeout     = "no connection within 2s"
+		addressHint = " (check the address and the firewall, or use rediss:// if it requires TLS)"
+		clientHint  = " (check the address and the firewall, or use rediss:// or the client's TLSConfig if it requires TLS)"
+	)
+	provider := func() (string, string) { return "", "token" }
+	forEachCase(t, 1, redlock.Config{}, map[string]silence{
+		"password": {
+			func(*rig) redlock.Node { return redlock.Node{Host: nodeHost(0), Password: "token"} },
+			timeout + addressHint,
+		},
+		"Credentials": {
+			func(*rig) redlock.Node { return redlock.Node{Host: nodeHost(0), Credentials: returning("token", nil)} },
+			timeout + credentialsTime + addressHint,
+		},
+		"Credentials and TLS": {
+			func(*rig) redlock.Node {
+				return redlock.Node{Host: nodeHost(0), TLS: true, Credentials: returning("token", nil)}
+			},
+			timeout + credentialsTime + " (perhaps it does not use TLS)",
+		},
+		"client with a password": {
+			func(r *rig) redlock.Node { return redlock.Client(r.newClient(redis.Options{Password: "token"})) },
+			timeout + clientHint,
+		},
+		"embedded client with a provider": {
+			func(r *rig) redlock.Node {
+				return redlock.Client(struct{ *redis.Client }{r.newClient(redis.Options{CredentialsProvider: provider})})
+			},
+			timeout + credentialsTime + clientHint,
+		},
+	}, func(t *testing.T, r *rig, c silence) {
+		r.nodes[0].Pause()
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{c.node(r)}})
+		_ = m.Ping(t.Context())
+		faketime.Advance(time.Second)
+		err := require.ErrorAs[*redlock.NodeError](t, m.Ping(t.Context())).Err
+		require.Equal(t, "the cause", err.Error(), c.want)
+	})
+}
