@@ -37,6 +37,9 @@ type Node struct {
 
 	// Credentials, if set, is called for each new connection. It must return when
 	// ctx is done. It cannot be combined with Username or Password.
+	//
+	// If it fails, the node is down, and the manager keeps trying to connect. In each
+	// attempt, ctx ends after ConnectTimeout, so fetch a slow token beforehand.
 	Credentials func(ctx context.Context) (username, password string, err error)
 
 	// Dialer opens connections to the node, including its Sentinels or cluster
