@@ -28,7 +28,7 @@ func TestManual_Examples(t *testing.T) {
 }
 
 // With the manual's crontab line on two machines, one of them dumps, and then either reports or alerts. The other
-// leaves its file alone. If they cannot use the nodes, both alert.
+// leaves its file alone, and so does a dump that fails. If they cannot use the nodes, both alert.
 func TestManual_Crontab(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/jobs.md")
@@ -42,7 +42,7 @@ func TestManual_Crontab(t *testing.T) {
 		want cronResult
 	}{
 		"dump succeeds": {"echo new", cronResult{output: "report\n", file: "new\n"}},
-		"dump fails":    {"echo partial; exit 1", cronResult{output: "alert\n", file: "partial\n"}},
+		"dump fails":    {"echo partial; exit 1", cronResult{output: "alert\n", file: "old\n"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := newBed(t, 1).runCrontab(line, c.dump)
