@@ -447,6 +447,39 @@ func TestUndocumented_Subscription(t *testing.T) {
 	})
 }
 
+// A client calls Args equally often for each command, on a new connection and on one from its pool.
+func TestUndocumented_ArgsCalls(t *testing.T) {
+	for name, connect := range map[string]func(*testing.T, *fakeredis.Net) redis.Cmdable{
+		"single": func(t *testing.T, network *fakeredis.Net) redis.Cmdable {
+			network.Start(t, address)
+			return newClient(t, network, redis.Options{})
+		},
+		"cluster": func(t *testing.T, network *fakeredis.Net) redis.Cmdable {
+			return newClusterRoute(t, network, network.StartCluster(t, 2)).client
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client := connect(t, fakeredis.NewNet())
+				argsCalls := func(key string) int32 {
+					cmd, pipe := newScriptCmd(t.Context(), key), client.Pipeline()
+					require.NoError(t, pipe.Process(t.Context(), cmd))
+					_, err := pipe.Exec(t.Context())
+					require.NoError(t, err)
+					return cmd.argsCallsAtReply.Load()
+				}
+				first := argsCalls("a")
+				require.Between(t, "calls for the first command", first, 1, math.MaxInt32)
+				for _, key := range []string{"a", "b", "c"} {
+					require.Equal(t, "calls for a later command with the key "+key, argsCalls(key), first)
+				}
+				faketime.Advance(time.Hour) // the pool's connections expire
+				require.Equal(t, "calls after an idle hour", argsCalls("a"), first)
+			})
+		})
+	}
+}
+
 // A server that speaks another protocol is reported as misconfigured.
 func TestUndocumented_NotRedis(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
