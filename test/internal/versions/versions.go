@@ -44,6 +44,7 @@ const (
 	WithGuardOutages = "234326346d4b1dad092ac9b6a4495987a639ca69" // a refusal of the guard's check is an outage
 	WithRedisCache   = "67d703ddeeae40787c60c8384ede62ac001b4d39" // the example service has a cache on Redis
 	WithExtraTime    = "6e460db3fcc7cd325a09117a59469020090860ec" // a lock with extra time is renewed in every interval
+	WithBusyConnect  = "b67cf1d7e958300bde258ff96c3f231fb20a88db" // a busy process has time to connect through go-redis
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -79,6 +80,7 @@ var Releases = []Release{
 	{WithGuardOutages, "96ab4cb7"},
 	{WithRedisCache, "96ab4cb7"},
 	{WithExtraTime, "96ab4cb7"},
+	{WithBusyConnect, "af3e5264"},
 }
 
 // Current is the version of the working tree.
