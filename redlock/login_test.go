@@ -32,6 +32,8 @@ const (
 	credentialsTime = ", including the time to fetch the credentials"
 )
 
+var errFetch = errors.New("cannot fetch the token")
+
 // A login is the user's code that fetches a token.
 type login func(context.Context) (username, password string, err error)
 
@@ -43,7 +45,8 @@ func (l login) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.Unsub
 	return auth.NewBasicCredentials(username, password), func() error { return nil }, err
 }
 
-// onConnect wraps its error, because go-redis unwraps it.
+// onConnect makes a login an OnConnect function. go-redis removes the outermost layer of its error, which would
+// otherwise be the one that identifies a request.
 func (l login) onConnect(ctx context.Context, conn *redis.Conn) error {
 	_, password, err := l(ctx)
 	if err == nil {
@@ -74,7 +77,7 @@ func requesting(service tokenService, url string, timeout time.Duration) login {
 		if err == nil {
 			_, err = (&http.Client{Transport: service, Timeout: timeout}).Do(request)
 		}
-		return "", "", fmt.Errorf("fetch the token: %w", err)
+		return "", "", fmt.Errorf("%w: %w", errFetch, err)
 	}
 }
 
@@ -235,6 +238,7 @@ func TestLogin_Fails(t *testing.T) {
 				r.mustUnlock(r.mustLock(m, "a"))
 
 				require.NoError(t, m.Close(t.Context()))
+				// A timeout can have two texts. Any other cause must not vary, or each attempt would be logged.
 				require.Between(t, "logged outages", strings.Count(log.String(), "node is down"), 1, 2)
 				if strings.Contains(log.String(), "s3cret") {
 					t.Errorf("the log shows a secret: %s", &log)
@@ -264,6 +268,8 @@ func (c loginFailure) check(t *testing.T, err error) {
 		t.Errorf("TryLock = %v, want %q once", err, c.want)
 	case strings.Contains(text, "s3cret"), strings.Contains(text, "us3r"):
 		t.Errorf("TryLock = %v, want no secret", err)
+	case strings.HasPrefix(c.want, "request") && !errors.Is(err, errFetch):
+		t.Errorf("TryLock = %v, want it to match the login's own error", err)
 	case !mayAdvise && redisAdvice.MatchString(text):
 		t.Errorf("TryLock = %v, want no advice about Redis", err)
 	}

@@ -37,7 +37,7 @@ const (
 const requiresTLS = "requires TLS (" + EnableTLS + ")"
 
 // knownFaults recognizes faults by the error texts of go-redis, crypto/tls and servers, because a hook or an OnConnect
-// can drop an error's type. A pattern must not match what a token service says, such as PERMISSION_DENIED.
+// can drop an error's type. The patterns are narrow, because a token service may say PERMISSION_DENIED, for example.
 var knownFaults = []struct{ pattern, setting, problem string }{
 	{"redis: (can't parse|invalid reply)|unexpected reply", "", "is not a Redis server, or " + requiresTLS},
 	{"unencrypted connection is prohibited", "tls", requiresTLS}, // Redis Cloud
@@ -117,7 +117,7 @@ func (cfg *Config) Explain(err error) error {
 	if errors.Is(err, ErrOtherServer) {
 		return &Fault{Problem: "is a load balancer or a host name with several masters: " + err.Error()}
 	}
-	if IsHTTPError(err) { // an outage of another service
+	if IsHTTPError(err) { // an outage whatever its cause, because no setting of the node can fix it
 		return fmt.Errorf("connect: %w", Sanitize(err))
 	}
 	if IsTimeout(err) {
@@ -199,7 +199,7 @@ func asDialError(err error) error {
 // the transport's timeouts are not the caller's.
 func Sanitize(err error) error {
 	if request, ok := errors.AsType[*url.Error](err); ok {
-		return sanitizeRequest(request)
+		return &requestError{text: describeRequest(request), original: err}
 	}
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		return serverError(reply.Error())

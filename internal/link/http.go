@@ -1,35 +1,46 @@
 package link
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"net/url"
+	"slices"
 )
 
-// The library sends no HTTP requests. One that fails comes from the user's code, such as a login that fetches a token,
-// and says nothing about Redis.
+// IsHTTPError reports whether err comes from an HTTP request. The library sends none, so that is a request of the
+// user's code, such as a login that fetches a token, and says nothing about Redis.
+func IsHTTPError(err error) bool { return errors.As(err, new(*url.Error)) }
 
-// errRequest marks the error of such a request once it has been sanitized.
-var errRequest = errors.New("request")
-
-// IsHTTPError reports whether err comes from an HTTP request.
-func IsHTTPError(err error) bool {
-	return errors.As(err, new(*url.Error)) || errors.Is(err, errRequest)
+// A requestError is a sanitized error of an HTTP request. It has no Unwrap method, which would reveal the URL.
+type requestError struct {
+	text     string
+	original error
 }
 
-// sanitizeRequest names only the scheme and the host of a failed request, because the rest may contain a secret.
-func sanitizeRequest(request *url.Error) error {
+func (e *requestError) Error() string { return e.text }
+
+// Is matches the user's own errors. Like any result of [Sanitize], it matches neither io.EOF nor a context error.
+func (e *requestError) Is(target error) bool {
+	hidden := []error{io.EOF, context.Canceled, context.DeadlineExceeded}
+	return !slices.Contains(hidden, target) && errors.Is(e.original, target)
+}
+
+// describeRequest names only the scheme and the host of a failed request, because the rest may contain a secret.
+func describeRequest(request *url.Error) string {
 	target, err := url.Parse(request.URL)
 	if err != nil { // the cause quotes a part of the URL
-		return fmt.Errorf("%w to an invalid URL", errRequest)
+		return "request to an invalid URL"
 	}
 	cause := Sanitize(request.Err)
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](cause); ok && invalid.Reason == x509.Expired {
-		cause = errors.New("x509: certificate has expired or is not yet valid") // without the current time, which varies
+		// Its text has the current time, so each attempt would be logged as a new cause.
+		cause = errors.New("x509: certificate has expired or is not yet valid")
 	}
 	if target.Host == "" {
-		return fmt.Errorf("%w: %w", errRequest, cause)
+		return fmt.Sprintf("request: %v", cause)
 	}
-	return fmt.Errorf("%w to %s://%s: %w", errRequest, target.Scheme, target.Host, cause)
+	return fmt.Sprintf("request to %s://%s: %v", target.Scheme, target.Host, cause)
 }
