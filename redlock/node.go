@@ -38,8 +38,12 @@ type Node struct {
 	// Credentials, if set, is called for each new connection. It must return when
 	// ctx is done. It cannot be combined with Username or Password.
 	//
-	// If it fails, the node is down, and the manager keeps trying to connect. In each
-	// attempt, ctx ends after ConnectTimeout, so fetch a slow token beforehand.
+	// If it fails, the node counts as down, and the manager keeps trying to connect.
+	// ctx ends after ConnectTimeout, so fetch a slow token beforehand, and return it
+	// from a cache.
+	//
+	// Its errors appear in errors and logs. If one wraps a [net/url.Error], they show
+	// only the scheme and the host of the URL. A URL in plain text is not shortened.
 	Credentials func(ctx context.Context) (username, password string, err error)
 
 	// Dialer opens connections to the node, including its Sentinels or cluster
@@ -142,6 +146,8 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A cluster client that asks an unresponsive member for the new master waits for its ReadTimeout, which is 5s
 // by default, and forever with -1. Allow for that in the TTL, or use a URI.
+//
+// A credentials provider needs its own timeout, because go-redis may call it without a deadline.
 //
 // With TLS or on Windows, go-redis does not notice that the server has closed an idle connection. With
 // [Config.NodeTimeout], the next TryLock or release then fails. A ConnMaxIdleTime below the server's idle
