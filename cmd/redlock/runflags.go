@@ -31,9 +31,9 @@ prints through tee, keep tee alive with: exec > >(trap '' TERM; tee log)
 Many programs abort their shutdown on a second signal, so a signal that COMMAND
 and its descendants have all received is not forwarded. They can still get it
 twice if it is sent to the whole session, as by pkill -s, if one of them runs
-under "su -", or if the machine stalls for 150 ms meanwhile. A launcher such as
-"npm start" or make also passes on a signal that its program has already
-received, so let COMMAND be the program itself.
+under "su -", or if the machine stalls for 150 ms meanwhile. A program behind a
+launcher that forwards signals, such as "npm start" or make, can get it twice
+too, so start the program itself.
 
 --verbose reports conflicts and skipped runs, and prints the waiting time and
 COMMAND on standard output. With "NAME -- COMMAND" or a schedule, it reports a

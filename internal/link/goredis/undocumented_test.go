@@ -448,6 +448,7 @@ func TestUndocumented_Subscription(t *testing.T) {
 }
 
 // A client calls Args equally often for each command, on a new connection and on one from its pool.
+// mayBeConnecting relies on that.
 func TestUndocumented_ArgsCalls(t *testing.T) {
 	for name, connect := range map[string]func(*testing.T, *fakeredis.Net) redis.Cmdable{
 		"single": func(t *testing.T, network *fakeredis.Net) redis.Cmdable {
