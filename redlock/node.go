@@ -40,7 +40,8 @@ type Node struct {
 	//
 	// If it fails, the node counts as down, and the manager keeps trying to connect.
 	// ctx ends after ConnectTimeout, so fetch a slow token beforehand, and return it
-	// from a cache.
+	// from a cache. On a cluster, go-redis may also call it with a later deadline or
+	// none, so give it its own timeout there.
 	//
 	// Its errors appear in errors and logs. If one wraps a [net/url.Error], they show
 	// only the scheme and the host of the URL. A URL in plain text is not shortened.
