@@ -110,6 +110,23 @@ func TestElection_Backoff(t *testing.T) {
 	})
 }
 
+// A standby whose backoff is always negative retries after the usual delay, and takes over at once.
+func TestElection_NegativeBackoff(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		leader := n.hold("leader")
+		standby := recipes.NewElection(n.manager(), "leader", redlock.WithBackoff(func(int) time.Duration { return -1 }))
+		campaign(t, standby, work(time.Hour))
+		for range 60 {
+			before := n.nodes[0].Received()
+			faketime.Sleep(time.Second)
+			require.Between(t, "requests in a second", n.nodes[0].Received()-before, 3, 20)
+		}
+		require.NoError(t, leader.Unlock(t.Context()))
+		faketime.Sleep(2 * roundTrip)
+		require.Equal(t, "IsLeader", standby.IsLeader(), true)
+	})
+}
+
 // After a long term, a candidate campaigns again within 100ms, however often it has failed before.
 func TestElection_BackoffReset(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {

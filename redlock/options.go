@@ -101,6 +101,17 @@ func WithAttempts(n int) LockOption { return lockOptionFunc(func(o *lockOptions)
 // WithBackoff makes [Manager.Lock] wait up to pause(attempt) after each failed attempt, counting from 1.
 // The delay ends early when the lock is released or expires, or if it would hold up other waiters. While
 // others are ahead in the queue, the delays only measure the time that [WithAttempts] allows.
+//
+// The first waiter retries at least once a second while the lock is held, so attempt grows by at least one a second,
+// and a formula such as time.Second<<attempt soon overflows. Two rules keep a long wait working:
+//
+//   - A result of 0 or less does not end the wait. A negative one is replaced with a random delay between
+//     [Config.RetryDelayMin] and [Config.RetryDelayMax]. So is 0, but with no more than the longest earlier delay,
+//     so a function that starts with 0 retries at once.
+//   - A delay ends after a minute, or after the length of the first delay if that is longer.
+//
+// Neither rule changes the time that WithAttempts allows, in which a negative result counts as 0. To wait through an
+// outage, use [WithWait].
 func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(pause != nil, "WithBackoff", "expected a function, got nil; omit the option for the default")

@@ -1,0 +1,124 @@
+package redlock_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+type backoff = func(attempt int) time.Duration
+
+func constantPause(d time.Duration) backoff { return func(int) time.Duration { return d } }
+
+// givingUp returns a backoff that ends with stop, as the retry strategies of other libraries do.
+func givingUp(stop time.Duration) backoff {
+	return func(attempt int) time.Duration {
+		if attempt > 10 {
+			return stop
+		}
+		return 30 * time.Second
+	}
+}
+
+// usualBackoffs are formulas that do not expect attempt to keep growing.
+var usualBackoffs = map[string]backoff{
+	"capped shift":  func(attempt int) time.Duration { return min(time.Second<<attempt, 30*time.Second) },
+	"shift":         func(attempt int) time.Duration { return 100 * time.Millisecond << attempt },
+	"limited shift": func(attempt int) time.Duration { return time.Second << min(attempt, 30) },
+	"square":        func(attempt int) time.Duration { return time.Duration(attempt*attempt) * time.Second },
+	"stop with 0":   givingUp(0),
+	"stop with -1":  givingUp(-1),
+}
+
+// requireNoFlood lets d pass, and requires that the first node gets few requests in each second.
+func requireNoFlood(r *rig, d time.Duration) {
+	r.t.Helper()
+	for second := range int(d / time.Second) {
+		before := r.nodes[0].Received()
+		faketime.Advance(time.Second)
+		require.Between(r.t, fmt.Sprint("requests in second ", second), r.nodes[0].Received()-before, 0, 20)
+	}
+}
+
+// In a long wait, a backoff that overflows, gives up or grows without a cap neither floods the node nor leaves
+// a free lock unused.
+func TestBackoff_LongWait(t *testing.T) {
+	t.Parallel()
+	type event struct {
+		free   func(r *rig, held *redlock.Lock)
+		within time.Duration
+	}
+	events := map[string]event{
+		"release": {func(r *rig, held *redlock.Lock) { r.mustUnlock(held) }, 2 * rtt},
+		"outage": {func(r *rig, _ *redlock.Lock) {
+			r.nodes[0].Kill()
+			r.nodes[0].FlushAll()
+			faketime.Advance(10 * time.Second)
+			r.nodes[0].Start()
+		}, time.Minute},
+	}
+	for name, pause := range usualBackoffs {
+		for _, attempts := range []int{0, 100} {
+			t.Run(fmt.Sprintf("%s, %d attempts", name, attempts), func(t *testing.T) {
+				t.Parallel()
+				forEachCase(t, 1, redlock.Config{}, events, func(t *testing.T, r *rig, e event) {
+					r.setRoundTrip(rtt)
+					held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+					won := r.lockAsync(r.Manager, "a",
+						redlock.WithBackoff(pause), redlock.WithAttempts(attempts), redlock.WithWait(time.Hour))
+					settleWaiters()
+					requireNoFlood(r, 2*time.Minute)
+					require.Equal(t, "calls that have returned before the lock is free", len(won), 0)
+					e.free(r, held)
+					faketime.Advance(e.within)
+					require.Equal(t, fmt.Sprint("calls that have returned after ", e.within), len(won), 1)
+				})
+			})
+		}
+	}
+}
+
+// A backoff that is always 0 retries at once.
+func TestBackoff_Zero(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		r.nodes[0].Set("a", "theirs", time.Hour)
+		won := r.lockAsync(r.Manager, "a", redlock.WithBackoff(constantPause(0)))
+		settleWaiters()
+		r.nodes[0].Do("DEL", "a") // which sends no notification
+		faketime.Advance(2 * rtt)
+		require.Equal(t, "calls that have returned", len(won), 1)
+	})
+}
+
+// A pause of 0 or less adds nothing to the time that WithAttempts allows.
+func TestBackoff_SumOfPauses(t *testing.T) {
+	t.Parallel()
+	stops := map[string]time.Duration{"zero": 0, "negative": -time.Hour}
+	forEachCase(t, 1, redlock.Config{}, stops, func(t *testing.T, r *rig, stop time.Duration) {
+		r.setRoundTrip(rtt)
+		r.nodes[0].Set("a", "theirs", time.Hour)
+		start := time.Now()
+		_, err := r.Lock(t.Context(), "a", redlock.WithBackoff(givingUp(stop)), redlock.WithAttempts(100))
+		require.ErrorIs(t, err, redlock.ErrTaken)
+		require.Between(t, "elapsed time", time.Since(start), 5*time.Minute, 5*time.Minute+5*rtt)
+	})
+}
+
+// A caller whose first pause is long keeps it, so that a few attempts wait through a long outage.
+func TestBackoff_LongFirstPause(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].Kill()
+		time.AfterFunc(7*time.Minute, r.nodes[0].Start)
+		start := time.Now()
+		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(3), redlock.WithBackoff(constantPause(5*time.Minute)))
+		require.NoError(t, err)
+		require.Between(t, "elapsed time", time.Since(start), 10*time.Minute, 10*time.Minute+time.Second)
+	})
+}
