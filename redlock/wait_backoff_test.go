@@ -2,6 +2,7 @@ package redlock_test
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -120,5 +121,18 @@ func TestBackoff_LongFirstPause(t *testing.T) {
 		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(3), redlock.WithBackoff(constantPause(5*time.Minute)))
 		require.NoError(t, err)
 		require.Between(t, "elapsed time", time.Since(start), 10*time.Minute, 10*time.Minute+time.Second)
+	})
+}
+
+// The longest possible pause leaves a call with two attempts waiting for the release.
+func TestBackoff_MaxDuration(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		won := r.lockAsync(r.Manager, "a", redlock.WithAttempts(2), redlock.WithBackoff(constantPause(math.MaxInt64)))
+		faketime.Advance(time.Minute)
+		r.mustUnlock(held)
+		require.Receive(t, "the waiter's lock", won)
 	})
 }
