@@ -113,6 +113,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Nodes = nodesOf(nodes)
 	c.TTL = cmp.Or(c.TTL, 10*time.Second)
+	c.NodeTimeout = min(c.NodeTimeout, maxNodeTimeout)
 	c.RetryDelayMin = cmp.Or(c.RetryDelayMin, 100*time.Millisecond)
 	c.RetryDelayMax = cmp.Or(c.RetryDelayMax, 300*time.Millisecond)
 	c.DriftFactor = cmp.Or(c.DriftFactor, 0.01)

@@ -15,6 +15,9 @@ const (
 	maxReplicaWait        = 500 * time.Millisecond
 	maxAdvisoryWait       = time.Second
 
+	// maxNodeTimeout replaces a longer NodeTimeout, whose sums and multiples could overflow.
+	maxNodeTimeout = 10 * 365 * 24 * time.Hour
+
 	// scanPingTimeout is how long a node may take to reply before it is scanned or visited.
 	scanPingTimeout = 2 * time.Second
 

@@ -1,10 +1,12 @@
 package redlock_test
 
 import (
+	"math"
 	"testing"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
 )
@@ -30,5 +32,30 @@ func TestTimeouts_NodeTimeout(t *testing.T) {
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Equal(t, "elapsed time", time.Since(start), shortTimeout.NodeTimeout)
+	})
+}
+
+// With a NodeTimeout that stands for "none", a late replica still counts.
+func TestTimeouts_HugeWithReplica(t *testing.T) {
+	t.Parallel()
+	for _, timeout := range []time.Duration{100 * 365 * 24 * time.Hour, math.MaxInt64} {
+		bubble(t, 1, redlock.Config{Nodes: oneReplica.Nodes, NodeTimeout: timeout}, func(t *testing.T, r *rig) {
+			r.nodes[0].SetReplicas(1, 300*time.Millisecond)
+			r.mustUnlock(r.mustLock(r.Manager, "a"))
+		})
+	}
+}
+
+// With a NodeTimeout that stands for "none", the keys that a failed release has left do not cause a flood of checks.
+func TestTimeouts_HugeWithToken(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{NodeTimeout: math.MaxInt64}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(rtt)
+		lock := r.mustLock(r.Manager, "a", jobToken)
+		r.nodes[0].FailWith("del", "ERR refused")
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
+		requireNoFlood(r, 5*time.Second)
+		r.requireKeys("a", 1)
+		faketime.Advance(time.Minute) // Close would report the key until it has expired
 	})
 }
