@@ -10,6 +10,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
+	"os"
 	"regexp"
 	"strings"
 	"syscall"
@@ -71,9 +73,9 @@ func silentService(ctx context.Context) error {
 }
 
 // requesting returns a login that sends a request to service. A timeout of 0 means none.
-func requesting(service tokenService, url string, timeout time.Duration) login {
+func requesting(service tokenService, target string, timeout time.Duration) login {
 	return func(ctx context.Context) (string, string, error) {
-		request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, nil)
+		request, err := http.NewRequestWithContext(ctx, http.MethodPost, target, nil)
 		if err == nil {
 			_, err = (&http.Client{Transport: service, Timeout: timeout}).Do(request)
 		}
@@ -122,6 +124,14 @@ var loginPlaces = map[string]func(r *rig, server string, l login) redlock.Node{
 	},
 }
 
+// loginServer returns the server for one of loginPlaces.
+func loginServer(r *rig, place string) *fakeredis.Node {
+	if strings.HasPrefix(place, "cluster") {
+		return r.net.StartCluster(r.t, 1).Shards()[0].Master()
+	}
+	return r.nodes[0]
+}
+
 // A loginFailure is a way in which a login fails, and the error that it must give.
 type loginFailure struct {
 	login login
@@ -167,6 +177,12 @@ var loginFailures = map[string]loginFailure{
 		},
 		want: tokenRequest + "x509: certificate has expired or is not yet valid",
 	},
+	"expired certificate in an inner request": { // as when an HTTP transport fetches a token itself
+		login: failingRequest(&url.Error{
+			URL: "https://inner.example/s3cret", Err: x509.CertificateInvalidError{Reason: x509.Expired},
+		}),
+		want: tokenRequest + "request to https://inner.example: x509: certificate has expired or is not yet valid",
+	},
 	"invalid URL": {
 		login: requesting(silentService, "https://us3r:s3cret/x@tokens.example", 0), want: "request to an invalid URL",
 	},
@@ -204,10 +220,7 @@ func TestLogin_Fails(t *testing.T) {
 				if place == "OnConnect" { // it is not known to fetch credentials
 					c.want = strings.TrimSuffix(c.want, credentialsTime)
 				}
-				server := r.nodes[0]
-				if strings.HasPrefix(place, "cluster") {
-					server = r.net.StartCluster(t, 1).Shards()[0].Master()
-				}
+				server := loginServer(r, place)
 				server.SetPassword("token")
 				if c.reply != "" {
 					always(fakeredis.Action{Reply: "-" + c.reply + "\r\n"})(server)
@@ -272,6 +285,64 @@ func (c loginFailure) check(t *testing.T, err error) {
 		t.Errorf("TryLock = %v, want it to match the login's own error", err)
 	case !mayAdvise && redisAdvice.MatchString(text):
 		t.Errorf("TryLock = %v, want no advice about Redis", err)
+	}
+}
+
+// These are the user's errors around a failed request and inside it.
+type (
+	loginError     struct{ error }
+	transportError struct{ error }
+)
+
+func (e *loginError) Unwrap() error     { return e.error }
+func (e *transportError) Unwrap() error { return e.error }
+
+// errors.As finds the user's types around a failed request and inside it. It finds neither the request, which has
+// the URL, nor the types of an error of Redis. No error that Unwrap reaches shows the URL.
+func TestLogin_ErrorsAs(t *testing.T) {
+	t.Parallel()
+	for place, newNode := range loginPlaces {
+		t.Run(place, func(t *testing.T) {
+			t.Parallel()
+			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+				reset := &net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ECONNRESET)}
+				causes := []error{reset, new(net.DNSError), new(net.AddrError)}
+				if place == "address" { // a client would take it for the server's reply
+					causes = append(causes, redis.Nil)
+				}
+				inside := &transportError{errors.Join(causes...)}
+				_, _, failure := failingRequest(inside)(t.Context())
+				around := &loginError{failure}
+				node := newNode(r, loginServer(r, place).Address(), returning("", around))
+				m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
+				for range 2 { // while it connects, and when it is down
+					_, err := m.TryLock(t.Context(), "a")
+					require.Equal(t, "the error around the request", require.ErrorAs[*loginError](t, err), around)
+					require.Equal(t, "the error inside it", require.ErrorAs[*transportError](t, err), inside)
+					requireRequestHidden(t, err)
+					faketime.Advance(10 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// requireRequestHidden checks err and all errors that Unwrap reaches.
+func requireRequestHidden(t *testing.T, err error) {
+	t.Helper()
+	if strings.Contains(err.Error(), "s3cret") {
+		t.Fatalf("a %T shows the URL: %v", err, err)
+	}
+	for _, target := range []any{
+		new(*url.Error), new(net.Error), new(*net.OpError), new(*net.DNSError), new(*net.AddrError),
+		new(*os.SyscallError), new(redis.Error), new(interface{ Timeout() bool }),
+	} {
+		require.Equal(t, fmt.Sprintf("errors.As with a %T", target), errors.As(err, target), false)
+	}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		each(joined.Unwrap(), func(err error) { requireRequestHidden(t, err) })
+	} else if cause := errors.Unwrap(err); cause != nil {
+		requireRequestHidden(t, cause)
 	}
 }
 

@@ -45,6 +45,7 @@ type Node struct {
 	//
 	// Its errors appear in errors and logs. If one wraps a [net/url.Error], they show
 	// only the scheme and the host of the URL. A URL in plain text is not shortened.
+	// [errors.As] then finds your own types, but neither the url.Error nor a [net.Error].
 	Credentials func(ctx context.Context) (username, password string, err error)
 
 	// Dialer opens connections to the node, including its Sentinels or cluster

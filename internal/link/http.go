@@ -6,13 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/url"
+	"os"
+	"reflect"
 	"slices"
+
+	"github.com/redis/go-redis/v9"
 )
 
 // IsHTTPError reports whether err comes from an HTTP request. The library sends none, so that is a request of the
 // user's code, such as a login that fetches a token, and says nothing about Redis.
-func IsHTTPError(err error) bool { return errors.As(err, new(*url.Error)) }
+func IsHTTPError(err error) bool {
+	return errors.As(err, new(*url.Error)) || errors.As(err, new(*requestError))
+}
 
 // A requestError is a sanitized error of an HTTP request. It has no Unwrap method, which would reveal the URL.
 type requestError struct {
@@ -28,6 +35,20 @@ func (e *requestError) Is(target error) bool {
 	return !slices.Contains(hidden, target) && errors.Is(e.original, target)
 }
 
+// hiddenTypes are the type that has the URL, and those by which an error of Redis is recognized.
+var hiddenTypes = []reflect.Type{
+	reflect.TypeFor[*url.Error](), reflect.TypeFor[*net.OpError](), reflect.TypeFor[*net.DNSError](),
+	reflect.TypeFor[*net.AddrError](), reflect.TypeFor[*os.SyscallError](), reflect.TypeFor[redis.Error](),
+}
+
+// As finds the user's own types. It refuses a target that could receive one of hiddenTypes, which includes
+// [net.Error] and any other interface that they implement.
+func (e *requestError) As(target any) bool {
+	wanted := reflect.TypeOf(target).Elem()
+	hidden := slices.ContainsFunc(hiddenTypes, func(t reflect.Type) bool { return t.AssignableTo(wanted) })
+	return !hidden && errors.As(e.original, target)
+}
+
 // describeRequest names only the scheme and the host of a failed request, because the rest may contain a secret.
 func describeRequest(request *url.Error) string {
 	target, err := url.Parse(request.URL)
@@ -35,7 +56,8 @@ func describeRequest(request *url.Error) string {
 		return "request to an invalid URL"
 	}
 	cause := Sanitize(request.Err)
-	if invalid, ok := errors.AsType[x509.CertificateInvalidError](cause); ok && invalid.Reason == x509.Expired {
+	invalid, ok := errors.AsType[x509.CertificateInvalidError](cause)
+	if ok && invalid.Reason == x509.Expired && !IsHTTPError(cause) { // an inner request has been described already
 		// Its text has the current time, so each attempt would be logged as a new cause.
 		cause = errors.New("x509: certificate has expired or is not yet valid")
 	}
