@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -75,6 +76,56 @@ func TestTLS_Alerts(t *testing.T) {
 			if field != want || strings.Contains(err.Error(), "perhaps") {
 				t.Errorf("Lock on %v = %v, want the field %q and no guess", node, err, want)
 			}
+		}
+	})
+}
+
+// A failed handshake suggests a server without TLS only after a timeout or a disconnect. A failure of the user's
+// callback is an outage, unless its error comes from crypto/tls.
+func TestTLS_HandshakeHint(t *testing.T) {
+	t.Parallel()
+	issuer := httptest.NewTLSServer(nil) // only for its certificate
+	issuer.Close()
+	requestCertificate := func(conn net.Conn) {
+		config := &tls.Config{Certificates: issuer.TLS.Certificates, ClientAuth: tls.RequestClientCert}
+		_ = tls.Server(conn, config).Handshake()
+	}
+	_, halfWritten := tls.X509KeyPair(nil, nil)
+	type handshake struct {
+		serve       func(net.Conn)
+		callbackErr error
+		wantSuffix  string
+		configError bool
+	}
+	const hint = " (perhaps it does not use TLS)"
+	forEachCase(t, 1, redlock.Config{}, map[string]handshake{
+		"timeout":           {serve: func(conn net.Conn) { io.Copy(io.Discard, conn) }, wantSuffix: hint},
+		"disconnect":        {serve: func(conn net.Conn) { conn.Read(make([]byte, 1<<16)) }, wantSuffix: hint},
+		"no certificate":    {requestCertificate, errors.New("no SVID"), "connect: TLS handshake: no SVID", false},
+		"half-written pair": {requestCertificate, halfWritten, halfWritten.Error(), true},
+	}, func(t *testing.T, r *rig, c handshake) {
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{
+			Host: "h",
+			TLSConfig: &tls.Config{
+				InsecureSkipVerify:   true,
+				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return nil, c.callbackErr },
+			},
+			Dialer: func(context.Context, string, string) (net.Conn, error) {
+				ours, theirs := net.Pipe()
+				go func() {
+					defer theirs.Close()
+					c.serve(theirs)
+				}()
+				return ours, nil
+			},
+		}}})
+		_ = m.Ping(t.Context())
+		faketime.Advance(time.Second)
+		err := m.Ping(t.Context())
+		require.ErrorContains(t, err, c.wantSuffix)
+		require.Equal(t, "has a ConfigError", errors.As(err, new(*redlock.ConfigError)), c.configError)
+		if !strings.HasSuffix(err.Error(), c.wantSuffix) {
+			t.Errorf("Ping = %v, want it to end with %q", err, c.wantSuffix)
 		}
 	})
 }

@@ -151,7 +151,7 @@ func (cfg *Config) hint(err error) string {
 	switch {
 	case IsDialError(err):
 		return ""
-	case errors.Is(err, errTLSHandshake):
+	case errors.Is(err, errTLSHandshake) && (IsTimeout(err) || IsDisconnect(err)):
 		return " (perhaps it does not use TLS)"
 	case IsDisconnect(err) && cfg.Client != nil:
 		return " (perhaps " + ClientTLS + " is missing or wrong, or the server has just stopped)"
