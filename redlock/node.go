@@ -49,15 +49,26 @@ type Node struct {
 	Credentials func(ctx context.Context) (username, password string, err error)
 
 	// Dialer opens connections to the node, including its Sentinels or cluster
-	// members, for example through a tunnel. It must return when ctx is done, and
-	// its connections must support deadlines.
-	// TLS, if enabled, is layered on top. Its errors appear verbatim in
-	// errors and logs. Nodes need distinct addresses even if their Dialers differ.
-	// Defaults to a [net.Dialer].
+	// members, for example through a tunnel. It must return when ctx is done.
+	// TLS, if enabled, is layered on top. Nodes need distinct addresses even if
+	// their Dialers differ. Defaults to a [net.Dialer].
+	//
+	// Its connections must obey deadlines. If their deadline methods do nothing, the
+	// node may never recover from a stall. The connections of an SSH client refuse
+	// deadlines, so for SSH, use [Client] with a ReadTimeout and a WriteTimeout of -2.
+	//
+	// Its errors appear in errors and logs. A network error is shortened to its
+	// cause, so a tunnel that is down can look like a server that is down.
 	Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
-	TLS       bool        // enables TLS
-	TLSConfig *tls.Config // if non-nil, enables and configures TLS
+	TLS bool // enables TLS
+
+	// TLSConfig, if non-nil, enables and configures TLS.
+	//
+	// A GetClientCertificate function that reads files should fall back to the last
+	// good pair of certificate and key. The error for a half-written pair gives a
+	// [*ConfigError], which ends an election.
+	TLSConfig *tls.Config
 
 	// ServerName is the name expected in the server's certificate, unless TLSConfig
 	// sets one. Defaults to the host.
