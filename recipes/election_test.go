@@ -72,6 +72,24 @@ func TestElection_Resign(t *testing.T) {
 	})
 }
 
+// Two calls of Run on one Election are two candidates, so only one of their functions runs.
+func TestElection_TwoRuns(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		e := recipes.NewElection(n.manager(), "leader")
+		errs := errorsOf(e)
+		started := make(chan struct{}, 2)
+		for range 2 {
+			campaign(t, e, func(ctx context.Context, lock *redlock.Lock) error {
+				started <- struct{}{}
+				return work(time.Hour)(ctx, lock)
+			})
+		}
+		faketime.Sleep(time.Minute)
+		require.Equal(t, "functions that have started", len(started), 1)
+		require.Equal(t, "reported errors", len(errs), 0)
+	})
+}
+
 // A leader that is cut off has Margin to stop, and is replaced within the TTL.
 func TestElection_Partition(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
