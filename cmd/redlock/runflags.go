@@ -90,7 +90,7 @@ func newRunCommand(source *configSource) *cobra.Command {
 	flags.Var(&f.ttl, "ttl", "how long the lock outlives a crash (default 10s, or the file's ttl)")
 	f.schedule.register(flags)
 	flags.Var(&f.grace, "grace", "time for processes that outlive COMMAND, before and after SIGTERM (default 30s)")
-	flags.BoolVar(&f.fence, "fence", false, "pass a fencing token in REDLOCK_FENCE")
+	flags.BoolVar(&f.fence, "fence", false, "pass a fencing token in REDLOCK_FENCE, which a nested run removes or replaces")
 	return cmd
 }
 
