@@ -45,6 +45,7 @@ const (
 	WithRedisCache   = "67d703ddeeae40787c60c8384ede62ac001b4d39" // the example service has a cache on Redis
 	WithExtraTime    = "6e460db3fcc7cd325a09117a59469020090860ec" // a lock with extra time is renewed in every interval
 	WithBusyConnect  = "b67cf1d7e958300bde258ff96c3f231fb20a88db" // a busy process has time to connect through go-redis
+	WithLoginErrors  = "e307c0f9b56a0c454aec3f25f6005305e77b6343" // a failed login is an outage of its own service
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -81,6 +82,7 @@ var Releases = []Release{
 	{WithRedisCache, "96ab4cb7"},
 	{WithExtraTime, "96ab4cb7"},
 	{WithBusyConnect, "af3e5264"},
+	{WithLoginErrors, "af3e5264"},
 }
 
 // Current is the version of the working tree.
