@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"reflect"
 	"regexp"
 	"strings"
 	"syscall"
@@ -336,6 +337,7 @@ func requireRequestHidden(t *testing.T, err error) {
 	for _, target := range []any{
 		new(*url.Error), new(net.Error), new(*net.OpError), new(*net.DNSError), new(*net.AddrError),
 		new(*os.SyscallError), new(redis.Error), new(interface{ Timeout() bool }),
+		reflect.New(reflect.TypeOf(redis.Nil)).Interface(), // go-redis's own functions look for such types
 	} {
 		require.Equal(t, fmt.Sprintf("errors.As with a %T", target), errors.As(err, target), false)
 	}

@@ -35,18 +35,20 @@ func (e *requestError) Is(target error) bool {
 	return !slices.Contains(hidden, target) && errors.Is(e.original, target)
 }
 
-// hiddenTypes are the type that has the URL, and those by which an error of Redis is recognized.
+// hiddenTypes must not escape from a requestError. The first has the URL, and the others would make it look like a
+// failure of Redis.
 var hiddenTypes = []reflect.Type{
 	reflect.TypeFor[*url.Error](), reflect.TypeFor[*net.OpError](), reflect.TypeFor[*net.DNSError](),
-	reflect.TypeFor[*net.AddrError](), reflect.TypeFor[*os.SyscallError](), reflect.TypeFor[redis.Error](),
+	reflect.TypeFor[*net.AddrError](), reflect.TypeFor[*os.SyscallError](),
 }
 
 // As finds the user's own types. It refuses a target that could receive one of hiddenTypes, which includes
-// [net.Error] and any other interface that they implement.
+// [net.Error] and any other interface that they implement. It also refuses [redis.Error] and its implementations.
 func (e *requestError) As(target any) bool {
 	wanted := reflect.TypeOf(target).Elem()
 	hidden := slices.ContainsFunc(hiddenTypes, func(t reflect.Type) bool { return t.AssignableTo(wanted) })
-	return !hidden && errors.As(e.original, target)
+	isReply := wanted.Implements(reflect.TypeFor[redis.Error]())
+	return !hidden && !isReply && errors.As(e.original, target)
 }
 
 // describeRequest names only the scheme and the host of a failed request, because the rest may contain a secret.
