@@ -104,8 +104,8 @@ func (ls *lease) expiryCause() error {
 	return ls.extras.renewalErr
 }
 
-// nextRound returns the number for a new round of confirmation. The numbers stop where a record can still add 1 to
-// them. Every loss of a key then counts as recent, so the lock is no longer repaired after one.
+// nextRound returns the number for a new round of confirmation. It stops at math.MaxUint32-1, because
+// a node.Record adds 1 to it. Every loss of a key then counts as recent, so the lock is no longer repaired after one.
 func (ls *lease) nextRound() uint32 {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
