@@ -102,16 +102,18 @@ func WithAttempts(n int) LockOption { return lockOptionFunc(func(o *lockOptions)
 // The delay ends early when the lock is released or expires, or if it would hold up other waiters. While
 // others are ahead in the queue, the delays only measure the time that [WithAttempts] allows.
 //
-// The first waiter retries at least once a second while the lock is held, so attempt grows by at least one a second,
-// and a formula such as time.Second<<attempt soon overflows. Two rules keep a long wait working:
+// While the lock is held, attempt grows by at least one a second for the first waiter, so limit it in a formula, as in
+// time.Second<<min(attempt, 5). Two rules protect a long wait from a result that overflows or keeps growing:
 //
-//   - A result of 0 or less does not end the wait. A negative one is replaced with a random delay between
-//     [Config.RetryDelayMin] and [Config.RetryDelayMax]. So is 0, but with no more than the longest earlier delay,
-//     so a function that starts with 0 retries at once.
-//   - A delay ends after a minute, or after the length of the first delay if that is longer.
+//   - A negative result gives a random delay between [Config.RetryDelayMin] and [Config.RetryDelayMax]. So does 0,
+//     but that delay is no longer than the longest so far. A function that starts with 0 therefore retries at once.
+//   - A delay lasts at most a minute, or as long as the first delay if that is longer.
 //
-// Neither rule changes the time that WithAttempts allows, in which a negative result counts as 0. To wait through an
-// outage, use [WithWait].
+// A result of 0 or less does not end the wait, but it adds nothing to the time that WithAttempts allows. The rules
+// apply to each call, so pause should depend only on attempt.
+//
+// Without [WithWait], a call gives up after about three attempts that reach no quorum, which the second rule can bring
+// forward. To wait through an outage, use WithWait instead of WithAttempts.
 func WithBackoff(pause func(attempt int) time.Duration) LockOption {
 	return lockOptionFunc(func(o *lockOptions) {
 		o.check.that(pause != nil, "WithBackoff", "expected a function, got nil; omit the option for the default")

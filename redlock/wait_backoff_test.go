@@ -124,6 +124,19 @@ func TestBackoff_LongFirstPause(t *testing.T) {
 	})
 }
 
+// A later pause ends after the length of the first, so a call without WithWait gives up that much sooner in an outage.
+func TestBackoff_GrowsInOutage(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.nodes[0].Kill()
+		linear := redlock.WithBackoff(func(attempt int) time.Duration { return time.Duration(attempt) * 5 * time.Minute })
+		start := time.Now()
+		_, err := r.Lock(t.Context(), "a", linear)
+		require.ErrorIs(t, err, redlock.ErrNoQuorum)
+		require.Between(t, "elapsed time", time.Since(start), 10*time.Minute, 10*time.Minute+time.Second)
+	})
+}
+
 // The longest possible pause leaves a call with two attempts waiting for the release.
 func TestBackoff_MaxDuration(t *testing.T) {
 	t.Parallel()
