@@ -45,7 +45,8 @@ type Node struct {
 	//
 	// Its errors appear in errors and logs. If one wraps a [net/url.Error], they show
 	// only the scheme and the host of the URL. A URL in plain text is not shortened.
-	// [errors.As] then finds your own types, but neither the url.Error nor a [net.Error].
+	// [errors.As] finds neither that url.Error nor a [net.Error], but it does find
+	// the other errors around the request and inside it, which may show the whole URL.
 	Credentials func(ctx context.Context) (username, password string, err error)
 
 	// Dialer opens connections to the node, including its Sentinels or cluster
@@ -54,8 +55,11 @@ type Node struct {
 	// their Dialers differ. Defaults to a [net.Dialer].
 	//
 	// Its connections must obey deadlines. If their deadline methods do nothing, the
-	// node may never recover from a stall. The connections of an SSH client refuse
-	// deadlines, so for SSH, use [Client] with a ReadTimeout and a WriteTimeout of -2.
+	// node may never recover from a stall. Those of an SSH client refuse deadlines.
+	// For SSH, pass [Client] a go-redis client that has the Dialer, and a ReadTimeout
+	// and a WriteTimeout of -2, which sets no deadlines. A connection that hangs then
+	// keeps its place in the pool. An SSH client does not reconnect, so the Dialer
+	// must replace one that has failed.
 	//
 	// Its errors appear in errors and logs. A network error is shortened to its
 	// cause, so a tunnel that is down can look like a server that is down.
@@ -66,8 +70,8 @@ type Node struct {
 	// TLSConfig, if non-nil, enables and configures TLS.
 	//
 	// A GetClientCertificate function that reads files should fall back to the last
-	// good pair of certificate and key. The error for a half-written pair gives a
-	// [*ConfigError], which ends an election.
+	// good pair of certificate and key. If it returns the error of crypto/tls for a
+	// half-written pair, calls fail with a [*ConfigError], which ends an election.
 	TLSConfig *tls.Config
 
 	// ServerName is the name expected in the server's certificate, unless TLSConfig

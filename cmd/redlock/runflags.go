@@ -90,7 +90,8 @@ func newRunCommand(source *configSource) *cobra.Command {
 	flags.Var(&f.ttl, "ttl", "how long the lock outlives a crash (default 10s, or the file's ttl)")
 	f.schedule.register(flags)
 	flags.Var(&f.grace, "grace", "time for processes that outlive COMMAND, before and after SIGTERM (default 30s)")
-	flags.BoolVar(&f.fence, "fence", false, "pass a fencing token in REDLOCK_FENCE, which a nested run removes or replaces")
+	flags.BoolVar(&f.fence, "fence", false,
+		"pass a fencing token in REDLOCK_FENCE; a nested run removes it for its own COMMAND")
 	return cmd
 }
 
