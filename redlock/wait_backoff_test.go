@@ -103,6 +103,7 @@ func TestBackoff_SumOfPauses(t *testing.T) {
 	stops := map[string]time.Duration{"zero": 0, "negative": -time.Hour}
 	forEachCase(t, 1, redlock.Config{}, stops, func(t *testing.T, r *rig, stop time.Duration) {
 		r.setRoundTrip(rtt)
+		r.connect()
 		r.nodes[0].Set("a", "theirs", time.Hour)
 		start := time.Now()
 		_, err := r.Lock(t.Context(), "a", redlock.WithBackoff(givingUp(stop)), redlock.WithAttempts(100))
