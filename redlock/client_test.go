@@ -335,6 +335,60 @@ func TestClient_PrefixHook(t *testing.T) {
 	})
 }
 
+// A command that waits for a full pool passes the hook several times, and its key still gets one prefix.
+func TestClient_PrefixHookFullPool(t *testing.T) {
+	const poolSize, busy = 2, time.Second
+	for name, options := range map[string]redis.Options{
+		"MaxActiveConns": {MaxActiveConns: poolSize},
+		"PoolTimeout":    {PoolSize: poolSize, PoolTimeout: 200 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.WaitsForPool(t)
+			bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
+				ctx, node := t.Context(), r.nodes[0]
+				client := useClient(r, options)
+				client.AddHook(beforeEach(prefixKeys))
+				r.connect()
+				node.OnCommand(slowCommands(busy))
+				withFullPool := func(call func()) {
+					var load sync.WaitGroup
+					defer load.Wait()
+					for range redis.DefaultPipelinePoolSize + poolSize {
+						load.Go(func() {
+							_, _ = client.Pipelined(ctx, func(p redis.Pipeliner) error { return p.StrLen(ctx, "x").Err() })
+						})
+						synctest.Wait()
+					}
+					start := time.Now()
+					call()
+					require.Between(t, "the wait for a connection", time.Since(start), busy, busy+10*time.Millisecond)
+				}
+
+				node.Set("app:job", "another process", time.Minute)
+				withFullPool(func() {
+					_, err := r.TryLock(ctx, "job")
+					require.ErrorIs(t, err, redlock.ErrTaken)
+				})
+				node.Do("DEL", "app:job")
+
+				for _, opts := range [][]redlock.LockOption{nil, {redlock.WithFence()}, {redlock.WithShared()}} {
+					var lock *redlock.Lock
+					withFullPool(func() { lock = r.mustLock(r.Manager, "job", opts...) })
+					r.requireKeys("app:job", 1)
+					withFullPool(func() { r.mustExtend(lock, 2*time.Minute) })
+					withFullPool(func() { r.mustUnlock(lock) })
+					r.requireKeys("app:job", 0)
+				}
+				for _, c := range node.Commands() {
+					if strings.Contains(fmt.Sprint(c.Args), "app:app:") || slices.Contains(c.Args, "job") {
+						t.Errorf("the node got %s %q, want keys with one prefix", c.Name, c.Args)
+					}
+				}
+			})
+		})
+	}
+}
+
 // A hook that fails, skips or repeats commands never causes a held lock to be granted,
 // and the manager recovers when the hook stops.
 func TestClient_InterferingHook(t *testing.T) {

@@ -159,7 +159,8 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 		if before != nil {
 			queue(appendAny(nil, before), nil)
 		}
-		sent[i] = queue(commands[i].args, commands[i].tooLate)
+		// A hook may rewrite the keys in place, and another try must start from the original ones.
+		sent[i] = queue(slices.Clone(commands[i].args), commands[i].tooLate)
 	}
 	var wait *redis.Cmd
 	if pl.waits {
