@@ -30,7 +30,7 @@ func execOnce(ctx context.Context, via redis.Cmdable, commands [][]string) ([]li
 	sent := make([]*redis.Cmd, len(commands))
 	for i, args := range commands {
 		sent[i] = redis.NewCmd(ctx, appendAny(nil, args)...)
-		_ = pipe.Process(ctx, &onceCmd{Cmd: sent[i]})
+		_ = pipe.Process(ctx, wrapProbe(args, &onceCmd{Cmd: sent[i]}))
 	}
 	return execPipeline(ctx, pipe, sent)
 }
@@ -48,7 +48,8 @@ func tryExecOn(ctx context.Context, via redis.Cmdable, commands [][]string) ([]l
 	pipe := via.Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, args := range commands {
-		sent[i] = pipe.Do(ctx, appendAny(nil, args)...)
+		sent[i] = redis.NewCmd(ctx, appendAny(nil, args)...)
+		_ = pipe.Process(ctx, wrapProbe(args, sent[i]))
 	}
 	return execPipeline(ctx, pipe, sent)
 }

@@ -25,6 +25,9 @@ type pool struct {
 // minProbeTimeout is the least time that an idle connection gets to show that it is alive.
 const minProbeTimeout = 100 * time.Millisecond
 
+// probeTTL is the invalid argument of a probe's write.
+const probeTTL = "redlock-probe"
+
 var (
 	errDemoted  = errors.New("the address leads to a replica")
 	errWritable = fmt.Errorf("%w that accepts writes", errDemoted)
@@ -94,8 +97,8 @@ func (p pool) probe(ctx context.Context, n int, timeout time.Duration, commands 
 }
 
 // write returns a command that changes nothing. The server delays, redirects or refuses it like any write
-// before it finds the argument invalid.
-func (p pool) write() []string { return []string{"PEXPIRE", p.key, "redlock-probe"} }
+// before it finds the argument invalid. See also probeCmd.
+func (p pool) write() []string { return []string{"PEXPIRE", p.key, probeTTL} }
 
 // masterProbe returns the commands that show whether a connection leads to a master that executes writes.
 func (p pool) masterProbe() [][]string { return [][]string{p.write(), link.InfoReplicationCommand} }

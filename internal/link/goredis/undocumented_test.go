@@ -493,3 +493,61 @@ func TestUndocumented_NotRedis(t *testing.T) {
 		require.Equal(t, "the fault is about the protocol", strings.HasPrefix(fault.Problem, "is not a Redis server"), true)
 	})
 }
+
+// An errorRecorder is a Limiter and a hook that keeps the errors that they get for the last pipeline.
+type errorRecorder struct {
+	dialCounter
+	reported, returned, stored error
+}
+
+func (*errorRecorder) Allow() error { return nil }
+
+func (r *errorRecorder) ReportResult(err error) { r.reported = err }
+
+func (r *errorRecorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		r.returned = next(ctx, cmds)
+		r.stored = cmds[0].Err()
+		return r.returned
+	}
+}
+
+// A Limiter and a hook see no error in the expected replies to a probe. They see every other error, and the
+// same errors of another command.
+func TestUndocumented_ProbeErrors(t *testing.T) {
+	const notInteger, denied = "ERR value is not an integer or out of range", "NOPERM No permissions to access a key"
+	probe := pool{key: "a"}.write()
+	for name, exec := range map[string]func(context.Context, redis.Cmdable, [][]string) ([]link.Reply, error){
+		"execOnce": execOnce, "tryExecOn": tryExecOn,
+	} {
+		for _, c := range []struct {
+			command []string
+			reply   string
+			isError bool
+		}{
+			{probe, notInteger, false},
+			{probe, denied, false},
+			{probe, "READONLY You can't write against a read only replica.", true},
+			{probe, "MOVED 15495 10.0.0.2:6379", true},
+			{probe, "MISCONF Errors writing to the AOF file", true},
+			{[]string{"INCR", probeTTL}, notInteger, true},
+			{[]string{"PEXPIRE", "a", "1000"}, denied, true},
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				network := fakeredis.NewNet()
+				network.Start(t, address).FailWith(strings.ToLower(c.command[0]), c.reply)
+				seen := new(errorRecorder)
+				client := newClient(t, network, redis.Options{Limiter: seen})
+				client.AddHook(seen)
+				replies, err := exec(t.Context(), client, [][]string{c.command})
+				require.NoError(t, err)
+				call := fmt.Sprintf("%s of %q with the reply %q: ", name, c.command, c.reply)
+				require.Equal(t, call+"the text", string(replies[0].Text), c.reply)
+				require.Equal(t, call+"the caller gets an error", replies[0].Kind == link.KindError, c.isError)
+				require.Equal(t, call+"the Limiter gets an error", seen.reported != nil, c.isError)
+				require.Equal(t, call+"the hook gets an error", seen.returned != nil, c.isError)
+				require.Equal(t, call+"the command has an error", seen.stored != nil, c.isError)
+			})
+		}
+	}
+}
