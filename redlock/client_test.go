@@ -335,6 +335,22 @@ func TestClient_PrefixHook(t *testing.T) {
 	})
 }
 
+// List and ForceUnlockAll miss the locks behind a hook that prefixes keys.
+func TestClient_PrefixHookHidesLocks(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		useClient(r, redis.Options{}).AddHook(beforeEach(prefixKeys))
+		r.mustLock(r.Manager, "job")
+		listing, err := r.List(t.Context(), "job")
+		require.NoError(t, err)
+		require.Equal(t, "listed locks", len(listing.Locks), 0)
+		released, err := r.ForceUnlockAll(t.Context(), "job")
+		require.NoError(t, err)
+		require.Equal(t, "released locks", released, 0)
+		r.requireKeys("app:job", 1)
+	})
+}
+
 // A command that waits for a full pool passes the hook several times, and its key still gets one prefix.
 func TestClient_PrefixHookFullPool(t *testing.T) {
 	const poolSize, busy = 2, time.Second

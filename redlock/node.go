@@ -149,6 +149,11 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // both EVAL and EVALSHA. On a cluster, use [Config.KeyPrefix] instead of such a
 // hook. Hooks do not receive the caller's context, and must not repeat commands.
 //
+// A hook gets a script's number of keys as a string, and not as an int. Stop all
+// processes before you change a hook that rewrites keys, even if only to accept that
+// string, or there can be two holders. Behind such a hook, [Manager.List] and
+// [Manager.ForceUnlockAll] miss the locks, and return no error.
+//
 // A wrapper that hides its client in a field can lock too, but the Manager cannot
 // make a failover client behind it check its master. On a cluster, such a wrapper
 // supports neither [Node.Replicas] nor [Manager.ForceUnlockAll].
@@ -157,9 +162,14 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // to shard keys over standalone servers is safe only while no slot moves without
 // its keys. In a quorum, it loses its vote in most extensions. With Replicas, it is refused.
 //
-// Calls wait while the pool is full or the client's Limiter refuses them. With a PipelinePoolSize of -1,
-// renewals share the pool with your own commands, so blocking commands such as BLPOP must leave a connection
-// free.
+// Calls wait while the pool is full. With a PipelinePoolSize of -1, renewals share the pool with your own
+// commands, so blocking commands such as BLPOP must leave a connection free.
+//
+// Calls also wait while the client's Limiter refuses them. If a hook reads the arguments of commands, as
+// redisotel does, a refusal can fail the call instead.
+//
+// A circuit breaker should not count error replies, which are of type [redis.Error], as failures. A healthy
+// server sends them too. For example, an ACL user without channels gets NOPERM whenever a lock is contended.
 //
 // A cluster client that asks an unresponsive member for the new master waits for its ReadTimeout, which is 5s
 // by default, and forever with -1. Allow for that in the TTL, or use a URI.
