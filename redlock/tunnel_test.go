@@ -1,0 +1,61 @@
+package redlock_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// An sshChannel is a connection that refuses deadlines, as that of an SSH client does.
+type sshChannel struct{ net.Conn }
+
+func (sshChannel) SetDeadline(time.Time) error      { return errors.ErrUnsupported }
+func (sshChannel) SetReadDeadline(time.Time) error  { return errors.ErrUnsupported }
+func (sshChannel) SetWriteDeadline(time.Time) error { return errors.ErrUnsupported }
+
+// throughPipe is the advice in the comment of Node.Dialer.
+func throughPipe(conn sshChannel) (net.Conn, error) {
+	near, far := net.Pipe()
+	go func() { io.Copy(conn, far); conn.Close() }()
+	go func() { io.Copy(far, conn); far.Close() }()
+	return near, nil
+}
+
+// Through a net.Pipe, a renewed lock survives more silent or reset channels of a tunnel than a pool has connections.
+func TestTunnel_Pipe(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 1, redlock.Config{}, map[string]func(*rig, dialer) redlock.Node{
+		"address": func(_ *rig, dial dialer) redlock.Node { return redlock.Node{Host: nodeHost(0), Dialer: dial} },
+		"client": func(r *rig, dial dialer) redlock.Node {
+			return redlock.Client(r.newClient(redis.Options{Dialer: dial, PoolSize: 2}))
+		},
+	}, func(t *testing.T, r *rig, newNode func(*rig, dialer) redlock.Node) {
+		node := newNode(r, func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := r.net.DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return throughPipe(sshChannel{conn})
+		})
+		m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
+		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
+		for _, fault := range []func(*fakeredis.Node){(*fakeredis.Node).DropConnections, (*fakeredis.Node).KillClients} {
+			for range 2 * redis.DefaultPipelinePoolSize {
+				fault(r.nodes[0])
+				require.NoError(t, m.Do(t.Context(), "b", noWork))
+				faketime.Advance(3 * time.Second)
+			}
+		}
+		require.NoError(t, lock.Err())
+	})
+}
