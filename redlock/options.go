@@ -103,7 +103,7 @@ func WithAttempts(n int) LockOption { return lockOptionFunc(func(o *lockOptions)
 // others are ahead in the queue, the delays only measure the time that [WithAttempts] allows.
 //
 // While the lock is held, attempt grows by at least one a second for the first waiter, so limit it in a formula, as in
-// time.Second<<min(attempt, 5). Two rules protect a long wait from a result that overflows or keeps growing:
+// 100*time.Millisecond<<min(attempt, 5). Two rules protect a long wait from a result that overflows or keeps growing:
 //
 //   - A negative result gives a random delay between [Config.RetryDelayMin] and [Config.RetryDelayMax]. So does 0,
 //     but that delay is no longer than the longest so far. A function that starts with 0 therefore retries at once.

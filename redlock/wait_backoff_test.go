@@ -125,6 +125,28 @@ func TestBackoff_LongFirstPause(t *testing.T) {
 	})
 }
 
+// With the formula in the comment of WithBackoff, a call that may wait for 30s acquires the lock after an outage.
+func TestBackoff_AdvisedFormula(t *testing.T) {
+	t.Parallel()
+	advised := redlock.WithBackoff(func(attempt int) time.Duration { return 100 * time.Millisecond << min(attempt, 5) })
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		const outage = 3 * time.Second
+		for _, heldFor := range []time.Duration{0, 5 * time.Second, 20 * time.Second} {
+			r.nodes[0].Set("a", "another process", time.Hour)
+			time.AfterFunc(heldFor, func() {
+				r.nodes[0].Kill()
+				faketime.Sleep(outage)
+				r.nodes[0].StartEmpty()
+			})
+			start := time.Now()
+			lock, err := r.Lock(t.Context(), "a", advised, redlock.WithWait(30*time.Second))
+			require.NoError(t, err)
+			require.Between(t, "the delay after the outage", time.Since(start)-heldFor-outage, 0, 5*time.Second)
+			r.mustUnlock(lock)
+		}
+	})
+}
+
 // A later pause ends after the length of the first, so a call without WithWait gives up that much sooner in an outage.
 func TestBackoff_GrowsInOutage(t *testing.T) {
 	t.Parallel()
