@@ -66,6 +66,25 @@ func TestRenew_SlowReplies(t *testing.T) {
 	})
 }
 
+// Replies of 1.5s make a lock expire despite a longer TTL. It survives them with the settings of the manual.
+func TestRenew_CongestedNetwork(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig) {
+		advised := r.newManager(redlock.Config{
+			TTL: 30 * time.Second, NodeTimeout: 2 * time.Second,
+			Nodes: []redlock.Node{{Host: nodeHost(0), ConnectTimeout: 10 * time.Second}},
+		})
+		onlyLonger := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		lock := r.mustLock(advised, "b", redlock.WithAutoRenew())
+		r.setRoundTrip(1500 * time.Millisecond)
+		faketime.Advance(2 * time.Minute)
+		require.ErrorIs(t, onlyLonger.Err(), redlock.ErrExpired)
+		r.nodes[0].KillClients() // it must also be able to connect again
+		faketime.Advance(2 * time.Minute)
+		require.NoError(t, lock.Err())
+	})
+}
+
 // A renewal waits for a slow node whose vote it needs because of another node's fault.
 func TestRenew_SlowDecidingNode(t *testing.T) {
 	t.Parallel()
