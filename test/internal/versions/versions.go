@@ -46,6 +46,7 @@ const (
 	WithExtraTime    = "6e460db3fcc7cd325a09117a59469020090860ec" // a lock with extra time is renewed in every interval
 	WithBusyConnect  = "b67cf1d7e958300bde258ff96c3f231fb20a88db" // a busy process has time to connect through go-redis
 	WithLoginErrors  = "e307c0f9b56a0c454aec3f25f6005305e77b6343" // a failed login is an outage of its own service
+	WithBackoffRules = "d5d3af6a4577f47ebb6bf11eef79a359623b99ad" // a backoff that overflows does not flood the nodes
 )
 
 // A Release is a commit, and the wire version that docs/wire.md defines.
@@ -83,6 +84,7 @@ var Releases = []Release{
 	{WithExtraTime, "96ab4cb7"},
 	{WithBusyConnect, "af3e5264"},
 	{WithLoginErrors, "af3e5264"},
+	{WithBackoffRules, "af3e5264"},
 }
 
 // Current is the version of the working tree.
