@@ -335,15 +335,17 @@ func TestClient_PrefixHook(t *testing.T) {
 	})
 }
 
-// List and ForceUnlockAll miss the locks behind a hook that prefixes keys.
+// List, ListAll and ForceUnlockAll miss the locks behind a hook that prefixes keys.
 func TestClient_PrefixHookHidesLocks(t *testing.T) {
 	t.Parallel()
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
 		useClient(r, redis.Options{}).AddHook(beforeEach(prefixKeys))
 		r.mustLock(r.Manager, "job")
-		listing, err := r.List(t.Context(), "job")
-		require.NoError(t, err)
-		require.Equal(t, "listed locks", len(listing.Locks), 0)
+		for _, list := range []func(context.Context, string) (redlock.Listing, error){r.List, r.ListAll} {
+			listing, err := list(t.Context(), "job")
+			require.NoError(t, err)
+			require.Equal(t, "listed locks", len(listing.Locks), 0)
+		}
 		released, err := r.ForceUnlockAll(t.Context(), "job")
 		require.NoError(t, err)
 		require.Equal(t, "released locks", released, 0)

@@ -152,13 +152,16 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // Commands are sent in pipelines, and no connection is reserved. A hook that
 // rewrites keys must be the same in every process, and must rewrite all keys of
-// both EVAL and EVALSHA. On a cluster, use [Config.KeyPrefix] instead of such a
-// hook. Hooks do not receive the caller's context, and must not repeat commands.
+// both EVAL and EVALSHA. With any cluster client, including one for Sentinel from
+// NewFailoverClusterClient, use [Config.KeyPrefix] instead of such a hook. Hooks do
+// not receive the caller's context, and must not repeat commands.
 //
-// A hook gets a script's number of keys as a string, and not as an int. Stop all
-// processes before you change a hook that rewrites keys, even if only to accept that
-// string, or there can be two holders. Behind such a hook, [Manager.List] and
-// [Manager.ForceUnlockAll] miss the locks, and return no error.
+// In EVAL and EVALSHA, the number of keys is a string. A hook that expects an int
+// panics, or leaves those keys as they are. Stop all processes before you correct
+// it or otherwise change which keys it rewrites, or there can be two holders.
+//
+// [Manager.List], [Manager.ListAll] and [Manager.ForceUnlockAll] miss the locks
+// whose keys a hook has rewritten, and return no error.
 //
 // A wrapper that hides its client in a field can lock too, but the Manager cannot
 // make a failover client behind it check its master. On a cluster, such a wrapper
