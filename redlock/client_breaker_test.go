@@ -20,13 +20,22 @@ const breakerPeriod = 3 * time.Second
 
 var errBreakerOpen = errors.New("circuit breaker is open")
 
-// A breaker is a circuit breaker that opens at its first failure, which may be an error reply. After
-// breakerPeriod it allows one trial call, and closes if that succeeds. It is a redis.Limiter and a redis.Hook.
+// A breaker is a circuit breaker that opens at its first failure. After breakerPeriod it allows one trial
+// call, and closes if that succeeds. It is a redis.Limiter and a redis.Hook.
 type breaker struct {
+	ignoresReplies bool // else every error reply but redis.Nil is a failure
+
 	mu       sync.Mutex // guards the fields below
-	failure  error      // that has opened it; nil while it is closed
+	failure  error      // the error that opened it; nil while it is closed
 	openedAt time.Time
 	onTrial  bool
+}
+
+func (b *breaker) isFailure(err error) bool {
+	if _, isReply := errors.AsType[redis.Error](err); isReply && b.ignoresReplies {
+		return false
+	}
+	return err != nil && !errors.Is(err, redis.Nil)
 }
 
 func (b *breaker) Allow() error {
@@ -50,7 +59,7 @@ func (b *breaker) ReportResult(err error) {
 	}
 	b.onTrial = false
 	b.failure = nil
-	if err != nil && !errors.Is(err, redis.Nil) {
+	if b.isFailure(err) {
 		b.failure = err
 		b.openedAt = time.Now()
 	}
@@ -77,7 +86,7 @@ func (b *breaker) call(cmds []redis.Cmder, next func() error) error {
 	err := next()
 	failure := err
 	for _, cmd := range cmds {
-		if cmd.Err() != nil && !errors.Is(cmd.Err(), redis.Nil) {
+		if b.isFailure(cmd.Err()) {
 			failure = cmd.Err()
 		}
 	}
@@ -158,5 +167,25 @@ func TestClient_BreakerCloses(t *testing.T) {
 		}
 		probed := countCommands(r.nodes[0], "PEXPIRE") > 0
 		require.Equal(t, "the node has executed a probe", probed, !setup.denied)
+	})
+}
+
+// A breaker that ignores error replies, as the comment of Client advises, stays closed while the server lacks
+// scripts, and while a user without channels waits for a lock.
+func TestClient_BreakerIgnoresReplies(t *testing.T) {
+	t.Parallel()
+	setups := map[string]breakerSetup{"limiter": {}, "hook": {hook: true}}
+	forEachCase(t, 1, redlock.Config{}, setups, func(t *testing.T, r *rig, setup breakerSetup) {
+		r.nodes[0].SetACL("+@all", "~*")
+		b := &breaker{ignoresReplies: true}
+		writer := r.newManager(onClient(setup.use(r, b)))
+		r.connect()
+		r.nodes[0].ScriptFlush()
+		reader := r.mustLock(r.Manager, "job", redlock.WithShared())
+		won := r.lockAsync(writer, "job")
+		faketime.Advance(time.Second)
+		r.mustUnlock(reader)
+		r.mustUnlock(require.Receive(t, "the writer's lock", won))
+		require.NoError(t, b.err())
 	})
 }

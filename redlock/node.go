@@ -175,10 +175,11 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // commands, so blocking commands such as BLPOP must leave a connection free.
 //
 // Calls also wait while the client's Limiter refuses them. If a hook reads the arguments of commands, as
-// redisotel does, a refusal can fail the call instead.
+// redisotel does, the call can fail with the Limiter's error instead.
 //
-// A circuit breaker should not count error replies, which are of type [redis.Error], as failures. A healthy
-// server sends them too. For example, an ACL user without channels gets NOPERM whenever a lock is contended.
+// A circuit breaker should not count error replies, which implement [redis.Error], as failures, or it can stay
+// open on a healthy server. For example, a server that has restarted replies NOSCRIPT until it has the scripts
+// again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
 //
 // A cluster client that asks an unresponsive member for the new master waits for its ReadTimeout, which is 5s
 // by default, and forever with -1. Allow for that in the TTL, or use a URI.
