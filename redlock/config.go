@@ -45,7 +45,7 @@ type Config struct {
 	TTL time.Duration
 
 	// NodeTimeout, if set, limits a call's wait for a node's reply, including any time spent connecting.
-	// It is best left unset.
+	// It is best left unset, unless replies take longer than a second.
 	//
 	// By default, a call waits for a majority for half the lock's TTL, at most 2s, and then for the
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no

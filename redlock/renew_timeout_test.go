@@ -74,11 +74,11 @@ func TestRenew_CongestedNetwork(t *testing.T) {
 			TTL: 30 * time.Second, NodeTimeout: 2 * time.Second,
 			Nodes: []redlock.Node{{Host: nodeHost(0), ConnectTimeout: 10 * time.Second}},
 		})
-		onlyLonger := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+		longerTTLOnly := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
 		lock := r.mustLock(advised, "b", redlock.WithAutoRenew())
 		r.setRoundTrip(1500 * time.Millisecond)
 		faketime.Advance(2 * time.Minute)
-		require.ErrorIs(t, onlyLonger.Err(), redlock.ErrExpired)
+		require.ErrorIs(t, longerTTLOnly.Err(), redlock.ErrExpired)
 		r.nodes[0].KillClients() // it must also be able to connect again
 		faketime.Advance(2 * time.Minute)
 		require.NoError(t, lock.Err())
