@@ -55,8 +55,8 @@ type Node struct {
 	// their Dialers differ. Defaults to a [net.Dialer].
 	//
 	// Its connections must obey deadlines. If their deadline methods do nothing, the
-	// node may never recover from a stall. Those of an SSH client refuse deadlines,
-	// so copy such a connection, conn, through a [net.Pipe], which obeys them:
+	// node may never recover from a stall. The connections of an SSH client refuse
+	// deadlines, so relay each one through a [net.Pipe], which obeys them:
 	//
 	//	near, far := net.Pipe()
 	//	go func() { io.Copy(conn, far); conn.Close() }()
@@ -64,8 +64,8 @@ type Node struct {
 	//	return near, nil
 	//
 	// An SSH client does not reconnect. Replace it when its Wait method returns, or
-	// when a keepalive gets no reply within a few seconds. Do not close it after a
-	// failed dial, or one node that is down cuts off the others.
+	// when a keepalive gets no reply within a few seconds. Do not close the SSH client
+	// when a dial fails, or one node that is down cuts off the others.
 	//
 	// Its errors appear in errors and logs. A network error is shortened to its
 	// cause, so a tunnel that is down can look like a server that is down.

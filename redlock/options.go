@@ -102,8 +102,12 @@ func WithAttempts(n int) LockOption { return lockOptionFunc(func(o *lockOptions)
 // The delay ends early when the lock is released or expires, or if it would hold up other waiters. While
 // others are ahead in the queue, the delays only measure the time that [WithAttempts] allows.
 //
-// While the lock is held, attempt grows by at least one a second for the first waiter, so limit it in a formula, as in
-// 100*time.Millisecond<<min(attempt, 5). Two rules protect a long wait from a result that overflows or keeps growing:
+// While the lock is held, attempt grows by at least one a second for the first waiter, so limit it in a formula.
+// This one grows from 200ms to 3.2s:
+//
+//	100*time.Millisecond<<min(attempt, 5)
+//
+// Two rules protect a long wait from a result that overflows or keeps growing:
 //
 //   - A negative result gives a random delay between [Config.RetryDelayMin] and [Config.RetryDelayMax]. So does 0,
 //     but that delay is no longer than the longest so far. A function that starts with 0 therefore retries at once.

@@ -31,7 +31,7 @@ func throughPipe(conn sshChannel) (net.Conn, error) {
 	return near, nil
 }
 
-// Through a net.Pipe, a renewed lock survives more silent or reset channels of a tunnel than a pool has connections.
+// Through a net.Pipe, a renewed lock survives repeated stalls and resets of a tunnel, which do not exhaust the pool.
 func TestTunnel_Pipe(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]func(*rig, dialer) redlock.Node{
