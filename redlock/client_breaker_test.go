@@ -186,6 +186,8 @@ func TestClient_BreakerIgnoresReplies(t *testing.T) {
 		faketime.Advance(time.Second)
 		r.mustUnlock(reader)
 		r.mustUnlock(require.Receive(t, "the writer's lock", won))
-		require.NoError(t, b.err())
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		require.Equal(t, "the breaker has opened", !b.openedAt.IsZero(), false)
 	})
 }
