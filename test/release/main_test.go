@@ -1,6 +1,6 @@
 // Package release_test checks what a release promises: that the API and its errors stay as they are,
 // that the release scripts work, that every published module installs, and that the new version can
-// share nodes with earlier ones during a rollout. The tests need git and the full history.
+// share nodes with the previous one during a rollout. The tests need git and the full history.
 //
 // To run one test, in test/:
 //

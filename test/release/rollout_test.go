@@ -8,24 +8,29 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
-	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 	"github.com/redlock-go/redlock/test/internal/versions"
 )
 
-// bothWays runs a test for each old version with its program and the current one, in both orders.
-func bothWays(t *testing.T, old []string, test func(t *testing.T, first, second string)) {
+// eachOrder runs a test for each released version and the current one, in both orders.
+func eachOrder(t *testing.T, test func(t *testing.T, first, second string)) {
 	t.Helper()
-	for _, version := range old {
+	for _, version := range versions.Released() {
 		t.Run(version[:7]+" first", func(t *testing.T) {
 			t.Parallel()
-			test(t, program(t, version), program(t, versions.Current))
+			test(t, version, versions.Current)
 		})
 		t.Run(version[:7]+" second", func(t *testing.T) {
 			t.Parallel()
-			test(t, program(t, versions.Current), program(t, version))
+			test(t, versions.Current, version)
 		})
 	}
+}
+
+// bothWays is like eachOrder, but passes the programs of the versions.
+func bothWays(t *testing.T, test func(t *testing.T, first, second string)) {
+	t.Helper()
+	eachOrder(t, func(t *testing.T, first, second string) { test(t, program(t, first), program(t, second)) })
 }
 
 func startNodes(t *testing.T) (three []*servers.Server, uris string) {
@@ -38,28 +43,21 @@ func startNodes(t *testing.T) (three []*servers.Server, uris string) {
 func TestRollout_ShareLocks(t *testing.T) {
 	t.Parallel()
 	_, nodes := startNodes(t)
-	common := []string{"", "-given", "-forever", "-given -forever"}
-	for _, version := range versions.Since(versions.BeforeFences) {
-		variants := common
-		if version != versions.BeforeFences {
-			variants = append([]string{"-fenced", "-fenced -given"}, common...)
+	bothWays(t, func(t *testing.T, first, second string) {
+		for _, flags := range []string{"", "-given", "-forever", "-given -forever", "-fenced", "-fenced -given"} {
+			t.Run(flags, func(t *testing.T) {
+				args := append(strings.Fields(flags), t.Name(), nodes)
+				share(t, start(t, first, args...), start(t, second, args...))
+			})
 		}
-		bothWays(t, []string{version}, func(t *testing.T, first, second string) {
-			for _, flags := range variants {
-				t.Run(flags, func(t *testing.T) {
-					args := append(strings.Fields(flags), t.Name(), nodes)
-					share(t, start(t, first, args...), start(t, second, args...))
-				})
-			}
-		})
-	}
+	})
 }
 
 // Old and current processes that all loop on one lock each get turns.
 func TestRollout_NoStarvation(t *testing.T) {
 	t.Parallel()
 	_, nodes := startNodes(t)
-	for _, version := range versions.Since(versions.BeforeFences) {
+	for _, version := range versions.Released() {
 		t.Run(version[:7], func(t *testing.T) {
 			args := []string{"-defaults", t.Name(), nodes}
 			var all []*process
@@ -76,78 +74,40 @@ func TestRollout_NoStarvation(t *testing.T) {
 	}
 }
 
-// Old processes are writers: they wait for the readers, and the readers for them.
+// Readers of two versions hold together. Each excludes the writers of the other version, and is excluded by them.
 func TestRollout_Readers(t *testing.T) {
 	t.Parallel()
-	three, nodes := startNodes(t)
-	parsed, err := redlock.ParseNodes(nodes)
-	require.NoError(t, err)
-	for i := range parsed {
-		parsed[i].ConnectTimeout = require.Deadline
-	}
-	for _, version := range versions.Since(versions.BeforeFences) {
-		t.Run(version[:7], func(t *testing.T) {
-			m, err := redlock.New(redlock.Config{Nodes: parsed, TTL: time.Hour, NodeTimeout: require.Deadline})
-			require.NoError(t, err)
-			defer m.Close(t.Context())
-			reader, err := m.TryLock(t.Context(), t.Name(), redlock.WithShared())
-			require.NoError(t, err)
-			awaitKey(t, three, t.Name(), 1)
-			old := start(t, program(t, version), t.Name(), nodes)
-			old.expect("try", "taken by \x1ereaders")
-			old.expect("wait", "waiting")
-			require.NoError(t, reader.Unlock(t.Context()))
-			token := old.token()
-			_, err = m.TryLock(t.Context(), t.Name(), redlock.WithShared())
-			require.ErrorIs(t, err, redlock.ErrTaken)
-			old.expect("unlock", token)
-		})
-	}
+	bothWays(t, func(t *testing.T, first, second string) {
+		three, nodes := startNodes(t)
+		long := start(t, first, "-shared", "a", nodes)
+		short := start(t, second, "-shared", "a", nodes)
+		writer := start(t, second, "a", nodes)
+		longToken := long.acquire()
+		awaitKey(t, three, "a", 1)
+		shortToken := short.acquire()
+		long.expect("extend", longToken)
+		short.expect("extend", shortToken)
+		writer.expect("try", "taken by readers")
+
+		short.expect("unlock", shortToken)
+		writer.expect("try", "taken by readers")
+		writer.expect("wait", "waiting")
+		long.expect("extend", longToken)
+		long.expect("unlock", longToken)
+		token := writer.token()
+
+		long.expect("try", "taken by "+token)
+		long.expect("wait", "waiting")
+		writer.expect("extend", token)
+		writer.expect("unlock", token)
+		long.token()
+	})
 }
 
-// Readers of two versions hold together. Each excludes the writers of the other version, and is excluded by them.
-func TestRollout_MixedReaders(t *testing.T) {
-	t.Parallel()
-	for _, version := range versions.Since(versions.WithReaders) {
-		t.Run(version[:7]+" first", func(t *testing.T) { readTogether(t, version, versions.Current) })
-		t.Run(version[:7]+" second", func(t *testing.T) { readTogether(t, versions.Current, version) })
-	}
-}
-
-// readTogether has a reader of the first version outlast one of the second, whose writer waits for both.
-func readTogether(t *testing.T, first, second string) {
-	t.Helper()
-	three, nodes := startNodes(t)
-	long := start(t, versions.Build(t, first, "reader"), "a", nodes)
-	short := start(t, versions.Build(t, second, "reader"), "a", nodes)
-	writer := start(t, program(t, second), "a", nodes)
-	longToken := long.acquire()
-	awaitKey(t, three, "a", 1)
-	shortToken := short.acquire()
-	long.expect("extend", longToken)
-	short.expect("extend", shortToken)
-	writer.expect("try", "taken by \x1ereaders")
-
-	short.expect("unlock", shortToken)
-	writer.expect("try", "taken by \x1ereaders")
-	writer.expect("wait", "waiting")
-	long.expect("extend", longToken)
-	long.expect("unlock", longToken)
-	token := writer.token()
-
-	long.expect("try", "is taken")
-	long.send("wait")
-	writer.expect("extend", token)
-	writer.expect("unlock", token)
-	long.token()
-}
-
-// Clients with a hook that prefixes keys lock the same key in both versions. The version
-// WithFences is left out because it bypasses hooks.
+// Clients with a hook that prefixes keys lock the same key in both versions.
 func TestRollout_PrefixHook(t *testing.T) {
 	t.Parallel()
-	withHooks := append(versions.Since(versions.WithRecipes), versions.BeforeFences)
-	bothWays(t, withHooks, func(t *testing.T, first, second string) {
+	bothWays(t, func(t *testing.T, first, second string) {
 		three, nodes := startNodes(t)
 		args := []string{"-hook=app:", "job", nodes}
 		holder, other := start(t, first, args...), start(t, second, args...)
@@ -160,23 +120,46 @@ func TestRollout_PrefixHook(t *testing.T) {
 	})
 }
 
-// A version without fencing tokens waits for a fenced lock, and can neither resume nor delete it.
-func TestRollout_UnknownFence(t *testing.T) {
+// One version does not repeat a run of a Job or a Once that the other has marked.
+func TestRollout_Marks(t *testing.T) {
 	t.Parallel()
-	_, nodes := startNodes(t)
-	holder := start(t, program(t, versions.Current), "-fenced", "a", nodes)
-	old := start(t, program(t, versions.BeforeFences), "a", nodes)
-	token := holder.acquire()
-	old.expect("try", "taken by "+token)
-	if reply := old.call("resume " + token); !strings.Contains(reply, "not held") {
-		t.Errorf("resume = %q, want not held", reply)
+	bothWays(t, func(t *testing.T, first, second string) {
+		_, nodes := startNodes(t)
+		a, b := start(t, first, "report", nodes), start(t, second, "report", nodes)
+		for _, command := range []string{"job 2027-01", fmt.Sprint("period ", time.Now().Unix()), "once"} {
+			a.expect(command, "true <nil>")
+			b.expect(command, "false <nil>")
+		}
+		b.expect("job 2027-02", "true <nil>")
+	})
+}
+
+// One version skips a trigger of gocron that the other has run, also once that has left, and then takes over.
+func TestRollout_Gocron(t *testing.T) {
+	t.Parallel()
+	for adapter, mark := range map[string]string{
+		"locker": "gocron:started:job:job", "elector": "gocron:started:leader:app:job:job",
+	} {
+		t.Run(adapter, func(t *testing.T) {
+			t.Parallel()
+			eachOrder(t, func(t *testing.T, first, second string) {
+				three, nodes := startNodes(t)
+				scheduler := func(version string) *process {
+					return start(t, versions.BuildIn(t, version, "gocronredlock", "testdata/gocron"), adapter, nodes)
+				}
+				owner := scheduler(first)
+				owner.expect("run", "success")
+				awaitKey(t, three, mark, 1)
+				scheduler(second).expect("run", "skip")
+				owner.expect("stop", "<nil> <nil>")
+				scheduler(second).expect("run", "skip")
+				for _, s := range three { // as if the mark had expired
+					require.NoError(t, s.Client.Del(t.Context(), mark).Err())
+				}
+				scheduler(second).expect("run", "success")
+			})
+		})
 	}
-	old.expect("wait", "waiting")
-	holder.expect("extend", token)
-	holder.expect("unlock", token)
-	token = old.token()
-	old.expect("extend", token)
-	holder.expect("try", "taken by "+token)
 }
 
 // share hands a lock over to the second process, kills that, and resumes the lock in the first.

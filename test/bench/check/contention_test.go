@@ -90,7 +90,7 @@ func (s setUp) compare(b *testing.B, args ...string) (current, previous crowdRes
 		}
 		args = append(args, strings.Join(route, ","))
 	}
-	current, previous = runCrowd(b, versions.Current, args), runCrowd(b, versions.Previous(), args)
+	current, previous = runCrowd(b, versions.Current, args), runCrowd(b, versions.Previous, args)
 	fmt.Printf("per second, requests, most passed: %.0f, %.1f, %d; before: %.0f, %.1f, %d\n",
 		current.perSecond, current.requests, current.mostPassed, previous.perSecond, previous.requests, previous.mostPassed)
 	return current, previous

@@ -36,7 +36,7 @@ func BenchmarkPreviousRelease(b *testing.B) {
 				args = append(args, s.Addr)
 			}
 			current := startWorkload(b, versions.Current, args)
-			previous := startWorkload(b, versions.Previous(), args)
+			previous := startWorkload(b, versions.Previous, args)
 			for range 15 { // each goes first equally often
 				current.takeTurn()
 				previous.takeTurn()

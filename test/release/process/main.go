@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -11,7 +12,6 @@ import (
 	"log"
 	"net"
 	"os"
-	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +19,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -30,8 +31,10 @@ func main() {
 	given := flag.Bool("given", false, "use a caller-chosen token")
 	forever := flag.Bool("forever", false, "acquire locks without expiry")
 	fenced := flag.Bool("fenced", false, "acquire locks with a fencing token")
+	shared := flag.Bool("shared", false, "acquire locks as a reader")
 	guard := flag.Duration("guard", 0, "the restart guard")
-	prefix := flag.String("hook", "", "use go-redis clients with a hook that adds this key prefix")
+	prefix := flag.String("prefix", "", "the key prefix")
+	hook := flag.String("hook", "", "use go-redis clients with a hook that adds this key prefix")
 	defaults := flag.Bool("defaults", false, "keep the default TTL, timeouts and delays")
 	flag.Parse()
 	resource, options := flag.Arg(0), []redlock.LockOption{}
@@ -44,34 +47,36 @@ func main() {
 	if *fenced {
 		options = append(options, redlock.WithFence())
 	}
-	m, err := open(flag.Arg(1), *defaults, *guard, *prefix)
+	if *shared {
+		options = append(options, redlock.WithShared())
+	}
+	cfg := redlock.Config{KeyPrefix: *prefix, RestartGuard: *guard}
+	m, err := open(cfg, flag.Arg(1), *defaults, *hook)
 	if err != nil {
 		log.Fatal(err)
 	}
 	serve(m, resource, options)
 }
 
-func open(uris string, defaults bool, guard time.Duration, prefix string) (*redlock.Manager, error) {
-	cfg := redlock.Config{TTL: long, NodeTimeout: time.Minute, RetryDelayMin: long, RetryDelayMax: long}
-	if defaults {
-		cfg = redlock.Config{}
-	}
-	if guard > 0 { // the oldest version has no such field
-		reflect.ValueOf(&cfg).Elem().FieldByName("RestartGuard").SetInt(int64(guard))
-		cfg.TTL = min(long, guard)
+func open(cfg redlock.Config, uris string, defaults bool, hook string) (*redlock.Manager, error) {
+	if !defaults {
+		cfg.TTL = min(long, cmp.Or(cfg.RestartGuard, long))
+		cfg.NodeTimeout = time.Minute
+		cfg.RetryDelayMin = long
+		cfg.RetryDelayMax = long
 	}
 	for uri := range strings.FieldsSeq(uris) {
 		if !defaults {
-			uri += "?timeout=60" // for connecting; the oldest version has no such field
+			uri += "?dial_timeout=60s"
 		}
 		node, err := redlock.ParseNode(uri)
 		if err != nil {
 			return nil, err
 		}
-		if prefix != "" {
+		if hook != "" {
 			addr := net.JoinHostPort(node.Host, strconv.Itoa(node.Port))
 			client := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: cfg.NodeTimeout})
-			client.AddHook(prefixHook(prefix))
+			client.AddHook(prefixHook(hook))
 			node = redlock.Client(client)
 		}
 		cfg.Nodes = append(cfg.Nodes, node)
@@ -84,7 +89,7 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 	var err error
 	var lock *redlock.Lock
 	for ctx, in := context.Background(), bufio.NewScanner(os.Stdin); in.Scan(); {
-		switch command, token, _ := strings.Cut(in.Text(), " "); command {
+		switch command, arg, _ := strings.Cut(in.Text(), " "); command {
 		case "try":
 			lock, err = m.TryLock(ctx, resource, options...)
 		case "wait":
@@ -92,17 +97,26 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 		case "loop":
 			loop(m, resource)
 		case "resume":
-			lock, err = m.Resume(ctx, resource, token)
+			lock, err = m.Resume(ctx, resource, arg)
 		case "extend":
 			err = lock.Extend(ctx, 2*long)
 		case "unlock":
 			err = lock.Unlock(ctx)
 		case "detach":
-			err = any(lock).(interface{ Detach() error }).Detach()
+			err = lock.Detach()
 		case "admit":
-			err = any(m).(interface {
-				Admit(ctx context.Context) error
-			}).Admit(ctx)
+			err = m.Admit(ctx)
+		case "job":
+			fmt.Println(recipes.Job{Manager: m, Name: resource}.RunKey(ctx, arg, work))
+			continue
+		case "period":
+			job := recipes.Job{Manager: m, Name: resource, Period: long}
+			unix, _ := strconv.ParseInt(arg, 10, 64)
+			fmt.Println(job.RunAt(ctx, time.Unix(unix, 0), work))
+			continue
+		case "once":
+			fmt.Println(recipes.Once{Manager: m, Name: resource, Period: long}.Do(ctx, work))
+			continue
 		case "fence":
 			fmt.Println(lock.Fence())
 			continue
@@ -110,7 +124,7 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 		switch {
 		case errors.Is(err, redlock.ErrTaken):
 			state, _ := m.Inspect(ctx, resource)
-			fmt.Println("taken by", holder(reflect.ValueOf(state)))
+			fmt.Println("taken by", holder(state))
 		case errors.Is(err, redlock.ErrNoExpiry):
 			fmt.Println("no expiry")
 		case errors.Is(err, redlock.ErrNoQuorum):
@@ -125,13 +139,13 @@ func serve(m *redlock.Manager, resource string, options []redlock.LockOption) {
 	}
 }
 
-// holder returns the token in a result of Inspect. For readers it returns their marker, which versions
-// without the field Shared report as the token.
-func holder(state reflect.Value) string {
-	if shared := state.FieldByName("Shared"); shared.IsValid() && shared.Bool() {
-		return "\x1ereaders"
+func work(context.Context, *redlock.Lock) error { return nil }
+
+func holder(state redlock.State) string {
+	if state.Shared {
+		return "readers"
 	}
-	return state.FieldByName("Token").String()
+	return state.Token
 }
 
 // loop acquires until the process is killed, and reports when it has had 20 turns.
