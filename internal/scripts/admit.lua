@@ -8,7 +8,7 @@
 -- the server's age. Both durations are in milliseconds.
 local hash, guard, prefix = KEYS[1], tonumber(ARGV[2]), ARGV[3]
 local id, cleared, max_ttl = admission(hash, prefix)
-local sighting, server, ttl, mirror = unpack(redis.call('HMGET', hash, 'seen', 'server', 'ttl', 'mirror'))
+local sighting = redis.call('HGET', hash, 'seen')
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
 
@@ -23,24 +23,16 @@ local seen_for = math.floor((now - seen_at) / 1000)
 local uptime = string.match(redis.call('INFO', 'server'), 'uptime_in_seconds:(%d+)') or 0
 local age = math.max(seen_for, (uptime - 1) * 1000)
 
--- Earlier versions use only the fields server and ttl, for all prefixes. The field mirror
--- repeats them when this script has written them.
-local earlier_guard = server == id and mirror ~= id .. ' ' .. ttl and tonumber(ttl)
-
 local ADMITTED = 4503599627370496 -- 2^52, which clears every guard
-local forced = ARGV[1] == sighting
-if forced then
+if ARGV[1] == sighting then
   cleared, max_ttl = ADMITTED, guard
 elseif cleared == ADMITTED or cleared >= guard and max_ttl <= guard then
   return {sighting, 0, age}
-elseif math.max(cleared, seen_for, earlier_guard or 0) < guard then
+elseif math.max(cleared, seen_for) < guard then
   return {sighting, guard - seen_for, age}
 else -- without Admit, the shortest guard in use limits the TTL
   cleared = math.max(cleared, guard)
-  max_ttl = math.min(guard, max_ttl or guard, earlier_guard or guard)
+  max_ttl = math.min(guard, max_ttl or guard)
 end
 redis.call('HSET', hash, 'guard:' .. prefix, string.format('%s %.0f %.0f', id, cleared, max_ttl))
-if forced or server ~= id then
-  redis.call('HSET', hash, 'server', id, 'ttl', ARGV[2], 'mirror', id .. ' ' .. ARGV[2])
-end
 return {sighting, 0, age}
