@@ -250,7 +250,7 @@ func TestElector_Names(t *testing.T) {
 	})
 }
 
-// As in the released version, no option frees a job from the leader, and gocron calls no locker.
+// No option frees a job from the leader, and gocron calls no locker.
 func TestElector_IgnoresLockers(t *testing.T) {
 	unusable := struct{ gocron.Locker }{} // panics if it is called
 	options := map[string][]gocron.JobOption{
@@ -260,20 +260,17 @@ func TestElector_IgnoresLockers(t *testing.T) {
 		"ownContext": {gocron.WithDisabledDistributedJobLocker(true), gocron.WithContext(context.Background())},
 	}
 	for name, jobOptions := range options {
-		for _, old := range []bool{true, false} {
-			t.Run(fmt.Sprint(name, ",released=", old), func(t *testing.T) {
-				withElectors(t, func(f *fleet) {
-					f.released = old
-					f.options = []gocron.SchedulerOption{gocron.WithDistributedLocker(unusable)}
-					f.jobOptions = jobOptions
-					leader := f.pair(0)
-					f.advanceTo(115)
-					leader.stop()
-					f.advanceTo(130)
-					f.wantStarts("job", 60, 122)
-				})
+		t.Run(name, func(t *testing.T) {
+			withElectors(t, func(f *fleet) {
+				f.options = []gocron.SchedulerOption{gocron.WithDistributedLocker(unusable)}
+				f.jobOptions = jobOptions
+				leader := f.pair(0)
+				f.advanceTo(115)
+				leader.stop()
+				f.advanceTo(130)
+				f.wantStarts("job", 60, 122)
 			})
-		}
+		})
 	}
 }
 

@@ -27,7 +27,6 @@ type fleet struct {
 	q          *redlocktest.Quorum
 	elected    bool
 	name       string               // of new Electors
-	released   bool                 // new instances use the adapter of commit 1fa0f1c
 	jobOptions []gocron.JobOption   // of new jobs
 	attempts   int                  // Config.Attempts of new instances
 	lockOpts   []redlock.LockOption // of new instances
@@ -150,9 +149,6 @@ func (f *fleet) start(lag time.Duration) *instance {
 }
 
 func (in *instance) adapter() gocron.SchedulerOption {
-	if in.f.released {
-		return in.releasedAdapter()
-	}
 	if in.f.elected {
 		elector, err := gocronredlock.NewElector(in.m, in.f.name, in.f.lockOpts...)
 		require.NoError(in.f.t, err)

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -38,7 +36,7 @@ func (g gate) admit(ctx context.Context, t *trigger) error {
 	}
 	owner := g.ownership.owner.Load()
 	for {
-		err := g.setMarks(ctx, owner, t)
+		err := g.setMark(ctx, owner, t)
 		if err == nil || !t.mayRetry(err) {
 			return err
 		}
@@ -53,15 +51,10 @@ func (g gate) admit(ctx context.Context, t *trigger) error {
 	}
 }
 
-// setMarks records the run of t, unless another instance has started it.
-func (g gate) setMarks(ctx context.Context, owner *redlock.Lock, t *trigger) error {
+// setMark records the run of t, unless another instance has started it.
+func (g gate) setMark(ctx context.Context, owner *redlock.Lock, t *trigger) error {
 	ctx = context.WithoutCancel(ctx) // an interrupted request could leave a mark without a run
-	var marks errgroup.Group
-	marks.Go(func() error { return g.mark.set(ctx, owner, t, t.coveredBy) })
-	if g.elector != nil {
-		marks.Go(func() error { return g.elector.setMark(ctx, owner) })
-	}
-	if err := marks.Wait(); err != nil {
+	if err := g.mark.set(ctx, owner, t); err != nil {
 		return err
 	}
 	return owner.Err()
@@ -77,7 +70,7 @@ func (g gate) dismiss(ctx context.Context, t *trigger) {
 	}
 	if owner.Valid() && time.Since(t.at) > covered {
 		end := &trigger{instance: t.instance, job: t.job, at: time.Now(), window: 0}
-		_ = g.mark.set(context.WithoutCancel(ctx), owner, end, end.coveredBy) // on failure, one of them runs late
+		_ = g.mark.set(context.WithoutCancel(ctx), owner, end) // on failure, one of them runs late
 	}
 }
 
@@ -159,7 +152,7 @@ func (g gate) poll(ctx context.Context, t *trigger) (stopping bool, err error) {
 // look returns an error if the run of t has started elsewhere. Otherwise it reports whether the owner
 // is known to start no more runs.
 func (g gate) look(ctx context.Context, t *trigger) (stopping bool, err error) {
-	state, err := g.mark.check(ctx, t.coveredBy)
+	state, err := g.mark.check(ctx, t)
 	if err != nil {
 		return false, err
 	}

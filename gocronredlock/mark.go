@@ -25,7 +25,7 @@ func (s stamp) token() string {
 	return fmt.Sprintf(stampFormat+" %s", s.instance, s.lifetime, s.window, rand.Text())
 }
 
-// parseStamp reports false for the random tokens of earlier versions.
+// parseStamp reports false if token is no stamp. Inspect returns an empty token if the nodes disagree.
 func parseStamp(token string) (s stamp, ok bool) {
 	_, err := fmt.Sscanf(token, stampFormat, &s.instance, &s.lifetime, &s.window)
 	return s, err == nil
@@ -34,9 +34,8 @@ func parseStamp(token string) (s stamp, ok bool) {
 // A mark is a lock that records the latest run. It is left to expire, so it survives a shutdown and
 // keeps a successor whose clock is behind from repeating that run. Only the owner sets it.
 //
-// It always lasts for the TTL of the owner's lock, because earlier versions rely on that, and because
-// Config.Margin can rule out a shorter one. The stamp limits its effect. A job's period may
-// therefore be longer than Config.RestartGuard.
+// It always lasts for the TTL of the owner's lock, because Config.Margin can rule out a shorter one. The stamp
+// limits its effect. A job's period may therefore be longer than Config.RestartGuard.
 type mark struct {
 	m        *redlock.Manager
 	resource string
@@ -52,24 +51,24 @@ func newMark(m *redlock.Manager, name string) *mark {
 	return &mark{m: m, resource: "gocron:started:" + name, turn: make(chan struct{}, 1), runs: map[*history]time.Time{}}
 }
 
-// check returns the mark's state, and an error that matches ErrTaken if the mark covers a trigger.
-func (k *mark) check(ctx context.Context, covers func(redlock.State) bool) (redlock.State, error) {
+// check returns the mark's state, and an error that matches ErrTaken if the mark covers t.
+func (k *mark) check(ctx context.Context, t *trigger) (redlock.State, error) {
 	state, err := k.m.Inspect(ctx, k.resource)
-	if err == nil && state.Locked && covers(state) {
+	if err == nil && state.Locked && t.coveredBy(state) {
 		err = fmt.Errorf("gocronredlock: another instance has just started a run (%s): %w", k.resource, redlock.ErrTaken)
 	}
 	return state, err
 }
 
 // set replaces the mark with one for t, unless another instance's mark covers t.
-func (k *mark) set(ctx context.Context, owner *redlock.Lock, t *trigger, covers func(redlock.State) bool) error {
+func (k *mark) set(ctx context.Context, owner *redlock.Lock, t *trigger) error {
 	k.turn <- struct{}{}
 	defer func() { <-k.turn }()
 	ttl := owner.TTL()
 	age := time.Since(k.setAt)
 	exists := age < ttl+ttl/10 // allows for nodes that expire it late
 	if k.owner != owner {      // another instance may have set it since
-		state, err := k.check(ctx, covers)
+		state, err := k.check(ctx, t)
 		if err != nil {
 			return err
 		}
