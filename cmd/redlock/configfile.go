@@ -1,16 +1,14 @@
 package main
 
 import (
-	"bytes"
-	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/redlock-go/redlock/cmd/redlock/internal/yamldoc"
 	"github.com/redlock-go/redlock/redlock"
@@ -42,7 +40,7 @@ func readConfig(path string) (cfg redlock.Config, hasSettings bool, err error) {
 }
 
 // readText returns the content of a file without a byte-order mark. It converts UTF-16, which
-// Windows PowerShell writes, to UTF-8.
+// Windows PowerShell writes, to UTF-8. Other bytes pass unchanged, so that the decoders reject Latin-1.
 func readText(path string) ([]byte, error) {
 	file, err := os.Open(path) //nolint:gosec // The user chooses the file.
 	if err != nil {
@@ -55,22 +53,7 @@ func readText(path string) ([]byte, error) {
 		return nil, err
 	case len(data) > maxConfigSize:
 		return nil, fmt.Errorf("%s is larger than 1 MiB", path)
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
-		return fromUTF16(data[2:], binary.LittleEndian)
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
-		return fromUTF16(data[2:], binary.BigEndian)
 	}
-	return bytes.TrimPrefix(data, []byte("\ufeff")), nil
-}
-
-func fromUTF16(data []byte, order binary.ByteOrder) ([]byte, error) {
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i:])
-	}
-	runes := utf16.Decode(units)
-	if len(data)%2 != 0 || !slices.Equal(utf16.Encode(runes), units) {
-		return nil, errors.New("the configuration is not valid UTF-16; save it as UTF-8")
-	}
-	return []byte(string(runes)), nil
+	data, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	return data, err
 }
