@@ -60,9 +60,6 @@ type exitCode int
 
 func (c *exitCode) Set(text string) error {
 	code, err := strconv.ParseInt(strings.TrimSpace(text), 10, 32)
-	if err != nil {
-		code, err = strconv.ParseInt(text, 0, 32) // with a prefix such as 0x
-	}
 	if err != nil || code < 0 || code > 255 {
 		return errors.New("expected a number between 0 and 255")
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -127,13 +126,11 @@ func newListView(listing redlock.Listing, nodes int, showMarks bool) listView {
 	return v
 }
 
-// hasMarkName matches the marks that have no note: those of earlier versions for a time, and those of gocronredlock.
-var hasMarkName = regexp.MustCompile(`:run:\d{4}-\d\d-\d\dT[\d:.]+Z(/\S+s)?$|^` + gocronMarkPrefix).MatchString
-
 // isMark reports whether l only records that a scheduled run has started. Any lock can have the note of a mark.
 func isMark(l redlock.ListedLock) bool {
 	namedByRecipe := strings.Contains(l.Resource, ":run:") || strings.HasSuffix(l.Resource, ":period")
-	return namedByRecipe && strings.HasSuffix(l.Owner, " ("+recipes.MarkNote+")") || hasMarkName(l.Resource)
+	hasNote := strings.HasSuffix(l.Owner, " ("+recipes.MarkNote+")")
+	return namedByRecipe && hasNote || strings.HasPrefix(l.Resource, gocronMarkPrefix)
 }
 
 func (v listView) writeText(w io.Writer) {

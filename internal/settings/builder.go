@@ -40,7 +40,6 @@ func newNodeBuilder(field string) *nodeBuilder {
 		"ssl_keyfile":       &b.tls.keyFile,
 		"skip_verify":       &b.tls.skipVerify,
 		"tls_server_name":   &b.node.ServerName,
-		"ssl_server_name":   &b.node.ServerName,
 		"cluster":           &clusterSetting{b},
 		"sentinels":         &b.node.Sentinels,
 		"master":            &b.node.Master,

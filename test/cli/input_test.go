@@ -23,6 +23,7 @@ func TestInput_Usage(t *testing.T) {
 		"run '' -- true":                  "NAME -- COMMAND",
 		"run -w soon job -- true":         "seconds or a duration",
 		"run -E 256 job -- true":          "between 0 and 255",
+		"run -E 0x10 job -- true":         "between 0 and 255",
 		"run --ttl 0 job -- true":         "positive",
 		"run --once 1h --id 1 job true":   "cannot be combined",
 		"run --id '' job true":            "must not be empty",
@@ -184,6 +185,8 @@ func TestInput_YAML(t *testing.T) {
 		nodes + "key_prefix: $app":                              "key_prefix: contains a variable",
 		nodes + "key_prefix: '{{ app }}'":                       "key_prefix: contains a variable",
 		nodes + "key_prefix: |\n  lock\n":                       "key_prefix: contains an invisible",
+		nodes + "key_prefix: caf\xe9\n":                         "UTF-8",
+		"\ufeff" + nodes + "key_prefix: caf\xe9\n":              "UTF-8",
 	} {
 		b.write("config", text)
 		b.run("redlock run --config config job -- true", 78, message)

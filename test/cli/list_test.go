@@ -45,8 +45,8 @@ func TestList_Marks(t *testing.T) {
 	for _, flags := range []string{"--every 1m", "--id 1", "--once 1h"} {
 		b.run("redlock run "+flags+" backup -- true", 0)
 	}
-	for _, s := range b.servers { // as an earlier version writes it
-		s.Client.Set(t.Context(), "backup:run:2026-01-31T02:00:00Z/1m0s", strings.Repeat("0", 32)+"@host:1", time.Hour)
+	for _, s := range b.servers {
+		s.Client.Set(t.Context(), "gocron:started:job:backup", strings.Repeat("0", 32)+"@host:1", time.Hour)
 	}
 	b.start(`redlock run ci:run:7 -- sh -c 'echo ready; read line'`).expect("ready")
 	b.write("noted.json", fmt.Sprintf(`{"nodes": %q, "owner": "web (mark)"}`, b.nodes))
