@@ -44,7 +44,8 @@ type Node struct {
 	// none, so give it its own timeout there.
 	//
 	// Its errors appear in errors and logs. If one wraps a [net/url.Error], they show
-	// only the scheme and the host of the URL. A URL in plain text is not shortened.
+	// only the scheme and the host of the URL. A URL in plain text is not shortened,
+	// so wrap errors with %w.
 	// [errors.As] finds neither that url.Error nor a [net.Error], but it does find
 	// the other errors around the request and inside it, which may show the whole URL.
 	Credentials func(ctx context.Context) (username, password string, err error)

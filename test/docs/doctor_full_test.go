@@ -54,25 +54,14 @@ func (d *deployment) doctor(program string) string {
 	return runDoctor(d.t, program, dir, deployCommands(d.t, "Check")[0])
 }
 
-// changelogStep returns the text of an item of the changelog, after the words that say whom it concerns.
-func changelogStep(t *testing.T, concerns string) string {
-	t.Helper()
-	_, text, found := strings.Cut(readFile(t, "CHANGELOG.md"), concerns)
-	if !found {
-		t.Fatalf("CHANGELOG.md has no step for %q", concerns)
-	}
-	text, _, _ = strings.Cut(text, "\n- ")
-	return text
-}
-
-// If "default" has no permissions, doctor warns, and the restart of the drill gives two holders. The step of the
-// changelog cures both, and does not open the servers.
+// If "default" has no permissions, doctor warns, and the restart of the drill gives two holders. The command of
+// docs/deployment.md cures both, and does not open the servers.
 func TestDoctor_DefaultUser(t *testing.T) {
 	t.Parallel()
 	program := buildCommand(t)
 	var grant string
-	for _, span := range pages.Spans(changelogStep(t, `the user "default" lacks permissions`)) {
-		if strings.HasPrefix(span, "ACL SETUSER ") {
+	for _, span := range pages.Spans(readFile(t, "docs/deployment.md")) {
+		if strings.HasPrefix(span, "ACL SETUSER default ") {
 			grant = span
 		}
 	}

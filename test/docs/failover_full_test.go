@@ -153,21 +153,21 @@ func TestDoctor_ReplacedHost(t *testing.T) {
 	d.awaitClean(program)
 }
 
-// Doctor is clean with the Sentinels' earlier permissions. After the changelog's step, "locker" has the shipped ones,
-// also once each Sentinel has restarted with another password, as the comment in sentinel.conf describes.
+// Doctor is clean without the last three permissions of "locker" in sentinel.conf. Once they are granted, they survive
+// a restart of each Sentinel with another password, as the comment in that file describes.
 func TestDoctor_SentinelPermissions(t *testing.T) {
 	t.Parallel()
 	program := buildCommand(t)
-	step := pages.Spans(changelogStep(t, "an earlier [`sentinel.conf`]"))[:2]
+	const optional = " &+slave-reconf-done +sentinel|replicas +sentinel|sentinels"
 	d := newDeployment(t, servers.Default, sentinelLayout)
-	d.edit("sentinel.conf", strings.TrimPrefix(step[0], "ACL SETUSER locker"), "")
+	d.edit("sentinel.conf", optional, "")
 	d.start()
 	d.awaitHealthy()
 	d.requireNoFailoverWarning(program)
 	d.awaitClean(program)
 
 	for _, s := range d.sentinels {
-		for _, command := range step {
+		for _, command := range []string{"ACL SETUSER locker" + optional, "SENTINEL FLUSHCONFIG"} {
 			require.NoError(t, runCommand(t, s, command).Err())
 		}
 		d.changeRequirepass(s)
