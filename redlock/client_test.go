@@ -107,7 +107,7 @@ func useLocks(r *rig, m *redlock.Manager, held func()) {
 }
 
 // prefixKeys puts the keys of a command into the namespace "app:". It relies on numkeys
-// being a string, as it has been in every version.
+// being a string.
 func prefixKeys(cmd redis.Cmder) {
 	var keys []any
 	switch args := cmd.Args(); cmd.Name() {

@@ -53,7 +53,7 @@ func TestGolden_Wire(t *testing.T) {
 			}
 		}
 	}
-	// Programs of other versions and libraries share the wire: docs/wire.md says what a
+	// Other programs share the wire: CONTRIBUTING.md says what a
 	// change needs, before -update writes it down.
 	compareWithGolden(t, wireGolden, tr.text.String())
 }

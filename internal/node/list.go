@@ -90,7 +90,7 @@ func (s *lockScan) each(ctx context.Context, pattern, keyType string, add func(c
 
 func (s *lockScan) addQueues(_ context.Context, queues []string) error {
 	for _, queue := range queues {
-		// The pattern also matches the queues of other versions, and the readers of a resource with such a name.
+		// The pattern also matches the readers of a resource with such a name.
 		if _, key, _ := strings.Cut(queue, queueInfix); queue == (Queue{Key: key}).name() {
 			s.found.Keys[key] = true
 		}

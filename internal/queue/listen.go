@@ -2,8 +2,8 @@ package queue
 
 import "slices"
 
-// Holders that did not come through the queue wake nobody in it. But every version of the library
-// announces a release on the key's own channel, to which the first waiter can subscribe.
+// Holders that did not come through the queue wake nobody in it. But every release is
+// announced on the key's own channel, to which the first waiter can subscribe.
 
 // A channel identifies the release channel of a key.
 type channel struct{ hookPrefix, key string }

@@ -161,7 +161,7 @@ func TestDoctor_RenamedCommand(t *testing.T) {
 	}
 }
 
-// With the ACL of earlier versions, doctor names a grant that is sufficient for the queue and for readers.
+// With an ACL that lacks the queue, doctor names a grant that is sufficient for the queue and for readers.
 func TestDoctor_QueueGrant(t *testing.T) {
 	b := newBed(t, 0)
 	s := b.add(servers.Options{})

@@ -180,15 +180,15 @@ func unlessIs(err, target error) error {
 	return fmt.Errorf("error = %v, want %v", err, target)
 }
 
-// releasedACL is what the versions without a queue have documented.
-const releasedACL = "locker on >secret resetchannels &redlock:released:* ~lock:* +set +get +getrange +del +pttl " +
+// queuelessACL allows locks and their notifications, but not the queue.
+const queuelessACL = "locker on >secret resetchannels &redlock:released:* ~lock:* +set +get +getrange +del +pttl " +
 	"+pexpire +persist +exists +eval +evalsha +script|load +publish +subscribe +unsubscribe +ping +hello " +
 	"+info +client|kill"
 
-// The documented ACL allows the queue. With that of earlier versions, a notification wakes the waiter.
+// The documented ACL allows the queue. Without the queue, a notification wakes the waiter.
 func TestACL_Waiting(t *testing.T) {
 	t.Parallel()
-	for rules, queued := range map[string]int{documentedACL(t): 1, releasedACL: 0} {
+	for rules, queued := range map[string]int{documentedACL(t): 1, queuelessACL: 0} {
 		for _, kind := range aclKinds() {
 			t.Run(fmt.Sprint(kind.Name, "/queued=", queued), func(t *testing.T) {
 				t.Parallel()
