@@ -100,7 +100,7 @@ suite-full: counts servers
 	@cd test && $(COUNTS) run test/integration $(GO_TEST) -race -tags full $(ON_SERVERS) ./integration
 
 # cli, docs, monitoring and release also run alone. The first crowds out the servers of others, the second has a demo
-# with short timeouts, the third has scrapes that time out after a second, and the last compiles the previous release.
+# with short timeouts, the third has scrapes that time out after a second, and the last compiles released commits.
 suite-rest: counts servers prometheus
 	@cd test && status=0 && for package in cli docs monitoring release; do \
 		$(COUNTS) run test/$$package $(GO_TEST) -race -tags full $(ON_SERVERS) ./$$package || status=1; \

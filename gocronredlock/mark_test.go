@@ -51,3 +51,17 @@ func TestMark_NoStamp(t *testing.T) {
 		})
 	}
 }
+
+// A stamp in the stored format is read: once its window has passed, its mark keeps no trigger from running.
+func TestMark_Stamp(t *testing.T) {
+	withBoth(t, func(f *fleet) {
+		_, markName := f.names()
+		f.start(0).add("job", everyMinute(), 0)
+		f.advanceTo(55)
+		stamp := redlock.WithToken("gocron other 10000000000 1000000000 random") // lifetime and window in nanoseconds
+		_, err := f.q.Manager.TryLock(f.t.Context(), markName, stamp)
+		require.NoError(f.t, err)
+		f.advanceTo(70)
+		f.wantStarts("job", 60)
+	})
+}

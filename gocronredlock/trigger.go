@@ -75,7 +75,7 @@ func (t *trigger) pollDelay() time.Duration { return min(pollInterval, t.ttl/4) 
 func (t *trigger) coveredBy(mark redlock.State) bool {
 	s, ok := parseStamp(mark.Token)
 	switch {
-	case !ok: // the nodes disagree on the mark, so it may stand for this run
+	case !ok: // there is no stamp if the nodes disagree on the mark, which may still stand for this run
 		return true
 	case s.instance == t.instance:
 		return false

@@ -23,8 +23,8 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// pipelineHook intercepts pipelines only. Lock commands have always been sent in
-// pipelines, so existing hooks need not implement ProcessHook.
+// pipelineHook intercepts pipelines only. Lock commands are sent in
+// pipelines, so hooks need not implement ProcessHook.
 type pipelineHook func(cmds []redis.Cmder, next func() error) error
 
 func (pipelineHook) DialHook(next redis.DialHook) redis.DialHook { return next }

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -54,6 +56,9 @@ func readText(path string) ([]byte, error) {
 	case len(data) > maxConfigSize:
 		return nil, fmt.Errorf("%s is larger than 1 MiB", path)
 	}
-	data, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), data)
-	return data, err
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	if !utf8.Valid(data) && bytes.Contains(text, []byte("\ufffd")) { // it stands for what could not be converted
+		return nil, fmt.Errorf("%s is not valid UTF-16; save it as UTF-8", path)
+	}
+	return text, err
 }

@@ -30,6 +30,9 @@ func must[T any](value T, err error) T {
 func main() {
 	ctx := context.Background()
 	nodes := must(redlock.ParseNodes(os.Args[2]))
+	for i := range nodes {
+		nodes[i].ConnectTimeout = time.Minute
+	}
 	m := must(redlock.New(redlock.Config{Nodes: nodes, TTL: time.Hour, NodeTimeout: time.Minute}))
 	elector := must(gocronredlock.NewElector(m, "app"))
 	adapter := elector.Option()
