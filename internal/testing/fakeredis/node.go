@@ -59,7 +59,8 @@ type Node struct {
 // settings is what a server is told by its configuration.
 type settings struct {
 	runID       string
-	replID      string // its master_replid2: another one with each promotion
+	startedAt   time.Time // by its clock
+	replID      string    // its master_replid2: another one with each promotion
 	role        string
 	readOnly    bool
 	mode        string
@@ -88,12 +89,13 @@ func newNode(nt *Net, address string) (*Node, error) {
 		loaded:  make(map[string]bool),
 		buffer:  defaultBuffer,
 		settings: settings{
-			runID:    nt.nextRunID(),
-			replID:   nt.nextRunID(),
-			role:     "master",
-			mode:     "standalone",
-			users:    make(map[string]string),
-			failures: make(map[string]string),
+			runID:     nt.nextRunID(),
+			startedAt: clock.base.Add(-24 * time.Hour),
+			replID:    nt.nextRunID(),
+			role:      "master",
+			mode:      "standalone",
+			users:     make(map[string]string),
+			failures:  make(map[string]string),
 		},
 		subscribers: make(map[string][]*session),
 	}
@@ -140,28 +142,44 @@ func (n *Node) stop() {
 	n.changed.Broadcast()
 }
 
-// Start begins a new process with the data of the last one: a new run_id, no
+// Start begins a new process with the data of the last one: a new run_id, an uptime of 0, no
 // scripts, client ids from 1. A process that still runs is killed before. After
 // Close it does nothing.
-func (n *Node) Start() { n.start(false) }
+func (n *Node) Start() { n.start(n.newProcess()) }
 
 // StartEmpty is Start without the data.
-func (n *Node) StartEmpty() { n.start(true) }
+func (n *Node) StartEmpty() { n.start(n.newProcess(), n.wipe) }
 
-func (n *Node) start(empty bool) {
-	id, replID := n.net.nextRunID(), n.net.nextRunID()
+// ReviveEmpty is like StartEmpty, but keeps the run_id, the uptime and the sequence of client ids, so that no
+// client can tell the restart from a lost connection.
+func (n *Node) ReviveEmpty() { n.start(n.wipe) }
+
+func (n *Node) start(changes ...func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.closed {
 		return
 	}
 	n.stop()
-	n.down, n.lastID, n.runID, n.replID = false, 0, id, replID
+	n.down = false
 	n.do("SCRIPT", "FLUSH")
-	if empty {
-		n.do("FLUSHALL")
+	for _, change := range changes {
+		change()
 	}
 }
+
+// newProcess returns the change that gives the node a new identity.
+func (n *Node) newProcess() func() {
+	id, replID := n.net.nextRunID(), n.net.nextRunID()
+	return func() {
+		n.lastID = 0
+		n.runID = id
+		n.replID = replID
+		n.startedAt = n.clock.now()
+	}
+}
+
+func (n *Node) wipe() { n.do("FLUSHALL") }
 
 // Pause stops the process, as SIGSTOP does: its kernel accepts connections and
 // bytes, and nothing is executed before Resume. Then all of it is, that of
