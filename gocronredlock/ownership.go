@@ -12,7 +12,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-const maxQueueTime = 24 * time.Hour // overrides a WithWait among the user's options
+const maxQueueTime = 24 * time.Hour
 
 // An ownership is the right to start runs. Its lock is renewed between runs, so that the instances need
 // neither synchronized clocks nor schedules in phase.
@@ -37,7 +37,8 @@ func checkOwnership(m *redlock.Manager, opts []redlock.LockOption) error {
 }
 
 func newOwnership(m *redlock.Manager, name string, opts []redlock.LockOption) *ownership {
-	return &ownership{m: m, resource: "gocron:owner:" + name, opts: append(slices.Clone(opts), redlock.WithAutoRenew())}
+	opts = append(slices.Clone(opts), redlock.WithAutoRenew(), redlock.WithWait(0)) // a trigger outlasts a grace period
+	return &ownership{m: m, resource: "gocron:owner:" + name, opts: opts}
 }
 
 // tryAcquire returns nil if the ownership is held or was free.

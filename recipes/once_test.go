@@ -315,7 +315,7 @@ func TestOnce_LateMark(t *testing.T) {
 		late, other := every(s.period, n.manager()), every(s.period, n.manager())
 		start := time.Now()
 		n.each((*fakeredis.Node).Kill)
-		time.AfterFunc(s.outage, func() { n.each((*fakeredis.Node).Start) })
+		time.AfterFunc(s.outage, func() { n.each((*fakeredis.Node).ReviveEmpty) })
 		wantStart(t, true)(late.Do(t.Context(), work(0), redlock.WithWait(30*time.Second)))
 		faketime.Sleep(s.period*2/3 - time.Since(start) - time.Second)
 		wantStart(t, false)(other.Do(t.Context(), fail))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/failure"
+	"github.com/redlock-go/redlock/internal/grace"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -69,6 +70,9 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 		l.ttl = 0
 		return l.do(ctx, wait, fn)
 	}
+	if _, given := redlock.WaitLimit(l.opts...); !given && wait > 0 && !called && isInGrace(ctx, err) {
+		return l.do(ctx, 0, fn) // without a limit, it outlasts the grace period
+	}
 	blockedByOwnKeys := !called && failure.IsContended(err) && ctx.Err() == nil && time.Now().Before(l.marginEnd)
 	switch {
 	case errors.Is(err, redlock.ErrExpired):
@@ -79,6 +83,11 @@ func (l *runLock) do(ctx context.Context, wait time.Duration, fn func(context.Co
 		return l.expiredErr
 	}
 	return err
+}
+
+// isInGrace reports whether a wait has run out while a node was in its grace period.
+func isInGrace(ctx context.Context, err error) bool {
+	return ctx.Err() == nil && errors.Is(err, grace.Err)
 }
 
 // crashWait returns how long to wait for the lock of a crashed run to expire. A live run renews it.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/grace"
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/vote"
 	"github.com/redlock-go/redlock/internal/wait"
@@ -29,7 +30,9 @@ type acquisition struct {
 
 	lock    *Lock       // the result of the wait
 	last    *vote.Round // the acquire round of the last attempt
+	epoch   uint32      // of the lock table, when that attempt began
 	inDoubt bool        // an attempt has lost a reply, and may have left keys
+	inGrace bool        // the call has ended while it waited for the end of a grace period
 	waited  bool
 }
 
@@ -51,7 +54,11 @@ func (m *Manager) acquire(
 		a.key = a.opts.key
 		lock, err = run(a, ctx)
 	}
-	return lock, m.wrapError(ctx, op, resource, err)
+	err = m.wrapError(ctx, op, resource, err)
+	if a.inGrace && errors.Is(err, ErrClosed) {
+		err = &wrappedError{ErrClosed.Error() + " during the wait: " + grace.Err.Error(), ErrClosed}
+	}
+	return lock, err
 }
 
 // try implements TryLock.
@@ -73,8 +80,7 @@ const (
 	maxSplitVoteShift = 4 // caps the backoff after a split vote at 16 round trips
 )
 
-// contend makes attempts until one wins or the vote is not split. Without the retries, concurrent
-// callers could each get a minority, and all report that a free resource is taken.
+// contend makes attempts until one wins, or fails for another reason than a split vote or a grace period.
 func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 	a.last = nil
 	unreserve, err := a.reserveToken(ctx)
@@ -82,6 +88,22 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 		return nil, err
 	}
 	defer unreserve()
+	lock, err := a.resolveSplit(ctx)
+	if err == nil || a.last == nil {
+		return lock, err
+	}
+	for since := time.Now(); err != nil && needsGrace(a.last.Votes()); lock, err = a.resolveSplit(ctx) {
+		if !a.awaitGrace(ctx, since) {
+			a.inGrace = true
+			break
+		}
+	}
+	return lock, err
+}
+
+// resolveSplit makes attempts until one wins or the vote is not split. Without the retries, concurrent
+// callers could each get a minority, and all report that a free resource is taken.
+func (a *acquisition) resolveSplit(ctx context.Context) (*Lock, error) {
 	var rivals rivalTracker
 	for attempts := 1; ; attempts++ {
 		// An attempt that waits holds up its rivals, so it waits for a slow node only once they seem to stay.
@@ -92,7 +114,8 @@ func (a *acquisition) contend(ctx context.Context) (*Lock, error) {
 		}
 		v := a.last.Votes()
 		rivals.update(v)
-		if !isSplitVote(v) || rivals.repeats == maxSameRivals || attempts == maxSplitVotes {
+		void := isSplitVote(v) || errors.Is(err, errStaleVote)
+		if !void || rivals.repeats == maxSameRivals || attempts == maxSplitVotes {
 			return nil, err
 		}
 		roundTrip := min(max(time.Since(a.last.Start), vote.MinRoundTrip), vote.MaxStragglerWait)

@@ -13,23 +13,48 @@ const (
 	admitPoll    = 50 * time.Millisecond
 )
 
-// Admit ends the restart quarantine for this manager's key prefix on the nodes that are up, and
-// makes its [Config.RestartGuard] the longest TTL for that prefix. A node that restarts later is
-// quarantined as usual, unless it is back before Admit has connected, within about 250ms.
+// Admit lets the nodes that are up grant locks at once. Call it only when no node can have lost a lock that is still
+// held: for a new deployment, after a planned restart that kept the data, or in a test that has started its own
+// server. It returns the result of [Manager.Ping].
 //
-// Call it only when no node can have lost a lock that is still held: for a new deployment,
-// or after a planned restart that kept the data. It returns the result of [Manager.Ping].
+// Without a [Config.RestartGuard], it ends the grace period of the servers that the nodes have now, for this manager
+// alone. A server that starts later has its own.
 //
-// A server that has only just started stays quarantined if its first reply takes over about 250ms, because it may
-// have restarted during the call. A second call then admits it.
+// With one, it ends the restart quarantine for this manager's key prefix, and makes its guard the longest TTL for that
+// prefix. A node that restarts later is quarantined as usual, unless it is back before Admit has connected, within
+// about 250ms. A server that has only just started stays quarantined if its first reply takes over about 250ms, because
+// it may have restarted during the call. A second call then admits it.
 func (m *Manager) Admit(ctx context.Context) error {
-	if m.cfg.RestartGuard == 0 {
-		return configErrorf("restart_guard", "is not set, so there is no quarantine to end")
-	}
 	if err := m.begin(); err != nil {
 		return err
 	}
 	defer m.calls.Leave()
+	if m.cfg.RestartGuard == 0 {
+		m.endGrace(ctx)
+	} else {
+		m.endQuarantine(ctx)
+	}
+	return m.Ping(ctx)
+}
+
+// endGrace connects to the server that each node has now, and ends its grace period.
+func (m *Manager) endGrace(ctx context.Context) {
+	for range 2 { // the first round may only show that a connection is out of date
+		r := m.quorum.Send(node.Identify())
+		t := r.Wait(ctx, vote.FixedTimeout(admitTimeout), vote.Tally.Complete)
+		for i, result := range r.Votes() {
+			if result.Vote == node.Yes {
+				m.quorum.Nodes[i].EndGrace()
+			}
+		}
+		if t.Yes == t.Total {
+			return
+		}
+	}
+}
+
+// endQuarantine admits the nodes, and waits until they vote.
+func (m *Manager) endQuarantine(ctx context.Context) {
 	ping := node.Reconnect(new(node.Ping()))
 	admitted := m.admitReachable(ctx)
 	timeout := m.cfg.timeouts(m.cfg.TTL).AtMost(admitTimeout) // the ping waits for a node that has gone down
@@ -40,7 +65,6 @@ func (m *Manager) Admit(ctx context.Context) error {
 			break
 		}
 	}
-	return m.Ping(ctx)
 }
 
 // admitReachable admits the incarnation that each node has now, and returns how many it admitted.

@@ -56,7 +56,7 @@ func TestDrift_LateTimer(t *testing.T) {
 		start := time.Now()
 		l := (&acquisition{m: m, opts: lockOptions{key: "a", ttl: time.Hour}}).newLock(start)
 		l.lease.until = start.Add(time.Hour)
-		require.NoError(t, m.hold(l))
+		require.NoError(t, m.hold(l, 0, nil))
 		ctx := l.Context(t.Context())
 		l.lease.until = start
 		if err := ask(l); !errors.Is(err, ErrExpired) || ctx.Err() == nil {

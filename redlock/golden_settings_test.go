@@ -303,7 +303,6 @@ var argumentErrors = []errorCase{
 		_, err := m.TryLock(t.Context(), "report", redlock.WithNoExpiry())
 		return err
 	})},
-	{"Admit without a RestartGuard", onThree(func(t *testing.T, r *rig) error { return r.Admit(t.Context()) })},
 	{"Do without a function", onThree(func(t *testing.T, r *rig) error { return r.Do(t.Context(), "report", nil) })},
 	{"Extend by -1s", withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
 		return lock.Extend(t.Context(), -time.Second)

@@ -75,18 +75,20 @@ func TestGuard_DataLoss(t *testing.T) {
 	}
 }
 
-// Without RestartGuard, a node that loses its data can grant a lock that is held. This is what the
-// guard prevents.
+// Without RestartGuard, a node that loses its data can grant a lock whose holder is cut off throughout the grace
+// period. This is what the guard prevents.
 func TestGuard_Disabled(t *testing.T) {
 	t.Parallel()
 	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+		holder := r.newProcess(redlock.Config{})
 		r.nodes[2].Kill()
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
+		lock := r.mustLock(holder.Manager, "a", redlock.WithTTL(time.Minute))
+		holder.freeze()
 		r.nodes[0].Kill()
 		r.nodes[0].StartEmpty()
 		r.nodes[2].Start()
 		faketime.Advance(time.Second)
-		r.mustLock(r.newManager(redlock.Config{}), "a")
+		r.mustLock(r.Manager, "a")
 		require.Equal(t, "Valid", lock.Valid(), true)
 	})
 }

@@ -199,6 +199,12 @@ func (ls *lease) tryBegin(a activity) (busy <-chan struct{}) {
 	return ls.activityEnded
 }
 
+func (ls *lease) inProgress(a activity) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.activities&a != 0
+}
+
 // hasWaiter reports whether tryBegin has told someone to wait since an activity last ended.
 func (ls *lease) hasWaiter() bool {
 	ls.mu.Lock()

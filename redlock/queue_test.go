@@ -708,7 +708,7 @@ func TestQueue_RejoinAfterOutage(t *testing.T) {
 		}
 		faketime.Advance(5 * time.Second)
 		r.nodes[0].Start()
-		faketime.Advance(recoveryTime)
+		faketime.Advance(maxGrace + recoveryTime)
 		state, err := r.Inspect(t.Context(), "a")
 		require.NoError(t, err)
 		require.Equal(t, "state.Waiting", state.Waiting, permits)

@@ -15,13 +15,14 @@ import (
 // This file is the Redlock algorithm. The steps of attempt have the numbers of the specification:
 // https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/#the-redlock-algorithm
 //
-// Only an attempt grants a lock. Four layers repeat it, each for one reason. From the outermost:
+// Only an attempt grants a lock. Five layers repeat it, each for one reason. From the outermost:
 //
 //  1. [wait.Room.Wait] in internal/wait, because someone holds the resource, or the nodes are down. It makes
 //     the next attempt when it is the caller's turn. TryLock needs it only for a semaphore.
 //  2. [permits.Search] in internal/permits, because a permit of a semaphore is taken, and another may be free.
-//  3. contend in acquire.go, because concurrent callers have split the vote, so that nobody has won.
-//  4. attemptAndRecover in acquire.go, once, because the connections were not ready or this process was paused.
+//  3. contend in acquire.go, because the attempt needs a node that is in its grace period.
+//  4. resolveSplit in acquire.go, because concurrent callers have split the vote, or a voter was replaced.
+//  5. attemptAndRecover in acquire.go, once, because the connections were not ready or this process was paused.
 
 // attempt tries once to acquire the lock.
 func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
@@ -36,6 +37,7 @@ func (a *acquisition) attempt(ctx context.Context) (*Lock, error) {
 
 	// Step 1: read the clock before anything is sent, so that no node starts the TTL earlier.
 	start := time.Now()
+	a.epoch = a.m.held.epoch.Load()
 	l := a.newLock(start)
 
 	// Step 2: send SET NX to every node, with the same key and token.
@@ -197,7 +199,7 @@ func (a *acquisition) establish(ctx context.Context, l *Lock) error {
 			return err
 		}
 	}
-	return a.m.hold(l)
+	return a.m.hold(l, a.epoch, a.last.Votes)
 }
 
 // persist removes the expiry of a new lock. The lock is first acquired with a TTL, so that an

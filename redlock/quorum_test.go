@@ -80,7 +80,7 @@ func TestRound_DecidingVote(t *testing.T) {
 		},
 		"Lock": func(r *rig, _ *redlock.Lock) error {
 			r.nodes[2].Set("b", "an orphan", time.Minute)
-			_, err := r.Lock(r.t.Context(), "b", redlock.WithWait(3*time.Second))
+			_, err := r.Lock(r.t.Context(), "b", redlock.WithWait(maxGrace+time.Second))
 			return err
 		},
 	}

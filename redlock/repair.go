@@ -63,14 +63,15 @@ func (m *Manager) renewSoonFor(l *Lock, n *node.Node) {
 // repairAfterAcquire repairs the nodes that differ from a lock that has won round r, including
 // those that reply later.
 func (m *Manager) repairAfterAcquire(l *Lock, r *vote.Round) {
-	if l.lease.autoRenew || l.Fence() != 0 || l.chosen != nil {
+	if len(m.quorum.Nodes) > 1 {
 		r.Observe(func(i int, result *node.Result) { m.repairNew(l, m.quorum.Nodes[i], result) })
 	}
 }
 
 // repairNew repairs a node whose vote on a new lock differed from the majority's.
 func (m *Manager) repairNew(l *Lock, n *node.Node, result *node.Result) {
-	if result.SameToken { // an earlier use of the token left this key
+	// An earlier use of the token has left this key, or the node was sent no acquire.
+	if result.SameToken || result.InGrace() {
 		m.repair(l, n, 0)
 	}
 	if result.Vote != node.Yes {

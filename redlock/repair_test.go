@@ -104,11 +104,11 @@ func TestRepair_BareMajority(t *testing.T) {
 	}
 }
 
-// A manager sends nothing through the application's clients while it has no lock to repair.
+// A manager sends nothing through the application's clients while it holds no lock.
 func TestRepair_IdleClient(t *testing.T) {
 	t.Parallel()
 	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "plain", redlock.WithTTL(time.Hour))
+		r.mustLock(r.Manager, "expired")
 		renewed := r.mustLock(r.Manager, "renewed", redlock.WithAutoRenew())
 		faketime.Advance(time.Minute)
 		r.mustUnlock(renewed)
@@ -119,7 +119,7 @@ func TestRepair_IdleClient(t *testing.T) {
 	})
 }
 
-// Renewed locks are repaired on a node that returns, at a limited pace.
+// Renewed locks are repaired on a node that returns with the same server, at a limited pace.
 func TestRepair_NodeReturns(t *testing.T) {
 	t.Parallel()
 	const locks = 300
@@ -127,9 +127,14 @@ func TestRepair_NodeReturns(t *testing.T) {
 		for i := range locks {
 			r.mustLock(r.Manager, fmt.Sprint(i))
 		}
-		r.nodes[0].StartEmpty()
+		r.nodes[0].Kill()
+		faketime.Advance(time.Second)
+		r.nodes[0].ReviveEmpty()
+		for start := time.Now(); len(r.nodes[0].Keys()) == 0 && time.Since(start) < time.Second; {
+			faketime.Advance(time.Millisecond)
+		}
 		faketime.Advance(10 * time.Millisecond)
-		require.Between(t, "keys repaired within 10ms", len(r.nodes[0].Keys()), 0, locks/2)
+		require.Between(t, "keys repaired within 10ms", len(r.nodes[0].Keys()), 1, locks/2)
 		faketime.Advance(time.Second)
 		if n := len(r.nodes[0].Keys()); n != locks {
 			t.Errorf("%d keys were repaired, want %d", n, locks)

@@ -52,15 +52,26 @@ func (a *acquisition) resume(ctx context.Context) (*Lock, error) {
 		return nil, err
 	}
 	defer unreserve()
+	for attempts := 1; ; attempts++ {
+		lock, err := a.takeOver(ctx)
+		if !errors.Is(err, errStaleVote) || attempts == maxSplitVotes {
+			return lock, err
+		}
+	}
+}
+
+// takeOver makes one attempt to resume the lock.
+func (a *acquisition) takeOver(ctx context.Context) (*Lock, error) {
 	m := a.m
 	start := time.Now()
+	a.epoch = m.held.epoch.Load()
 	l := a.newLock(start)
 	for _, n := range m.quorum.Nodes {
 		n.Protect(l.record)
 	}
 	keys := m.quorum.RunOnAll(ctx, node.Read(a.opts.key, a.opts.token), m.cfg.timeouts(m.cfg.TTL))
 	holders := holdersOf(keys, a.opts.token)
-	err = a.restoreValidity(ctx, l, start, holders)
+	err := a.restoreValidity(ctx, l, start, holders)
 	if keys.MajorityHas(isReadersMarker) && a.isReader(ctx) {
 		invalid := configErrorf("token", "the resource is held by readers, and a reader cannot be resumed")
 		err = &wrappedError{invalid.Error(), errors.Join(invalid, err)}
@@ -121,7 +132,7 @@ func (a *acquisition) adopt(ctx context.Context, l *Lock, holders vote.Votes) er
 		l.record.NoteTTL(holders[i].TTL)
 		n.Adopt(l.record, holders[i].Vote)
 	}
-	if err := m.hold(l); err != nil {
+	if err := m.hold(l, a.epoch, func() vote.Votes { return holders }); err != nil {
 		return err
 	}
 	for i, n := range m.quorum.Nodes {

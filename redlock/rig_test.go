@@ -42,6 +42,11 @@ const (
 	// cleanupTime is the time in which a key without a holder must disappear from a healthy node.
 	// The tests that use it have longer TTLs, so that expiry cannot pass for a release.
 	cleanupTime = 4 * time.Second
+
+	// maxGrace is the grace period of a server that starts on the second, and failoverGrace that of an old one that
+	// replaces another.
+	maxGrace      = 3 * time.Second
+	failoverGrace = 2 * time.Second
 )
 
 var (

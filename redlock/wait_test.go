@@ -602,7 +602,7 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 	t.Parallel()
 	onBothTransports(t, 3, func(t *testing.T, r *rig) {
 		each(r.nodes, (*fakeredis.Node).Kill)
-		time.AfterFunc(8*time.Second, func() { each(r.nodes, (*fakeredis.Node).Start) })
+		time.AfterFunc(8*time.Second-maxGrace, func() { each(r.nodes, (*fakeredis.Node).Start) })
 		start := time.Now()
 		var queued sync.WaitGroup
 		queued.Go(func() {

@@ -35,6 +35,7 @@ type Op struct {
 	shared    bool // it concerns a reader
 	arriving  bool // see Arrive
 	unguarded bool // see Record
+	identify  bool // see Identify
 
 	args *advisoryArgs // the arguments of an advisory operation
 }
@@ -71,6 +72,9 @@ func (k opKind) advisory() bool { return k >= opJoin }
 func (k opKind) creates() bool {
 	return k == opSet || k == opSetByScript || k == opAcquire || k.adopts()
 }
+
+// acquires reports whether the operation can grant a new lock.
+func (k opKind) acquires() bool { return k.creates() && k != opRepair }
 
 // adopts reports whether the operation also succeeds on an existing key that holds the token.
 func (k opKind) adopts() bool { return k == opTakeOver || k == opRepair }
@@ -173,6 +177,10 @@ func Exists(key string) Op { return keyOp(opExists, key, "") }
 
 // Ping votes Yes if the node can vote and runs scripts.
 func Ping() Op { return Op{kind: opPing} }
+
+// Identify is like Ping, but fails if the node's client has connected to another server without notice. If the node is
+// down, it first tries a new connection.
+func Identify() Op { return Op{kind: opPing, identify: true, DialAfter: time.Now()} }
 
 // reconnectInterval is how long the failure of a dial satisfies Reconnect, so that calls fail fast.
 const reconnectInterval = 100 * time.Millisecond

@@ -3,6 +3,8 @@ package node
 import (
 	"errors"
 	"time"
+
+	"github.com/redlock-go/redlock/internal/grace"
 )
 
 // A Vote is a node's answer to an operation.
@@ -45,6 +47,9 @@ type Result struct {
 // Holds reports whether a read found token in the key.
 func (r *Result) Holds(token string) bool { return r.Exists && r.Unreadable == nil && r.Token == token }
 
+// InGrace reports whether the node has not voted on an acquire because of its grace period.
+func (r *Result) InGrace() bool { return errors.Is(r.Err, grace.Err) }
+
 // Failure returns a Failed result.
 func Failure(err error) *Result { return &Result{Vote: Failed, Err: err} }
 
@@ -58,4 +63,5 @@ var (
 	yes        = &Result{Vote: Yes}
 	no         = &Result{Vote: No}
 	discovered = &Result{Vote: Yes, Discovered: true}
+	inGrace    = Failure(grace.Err)
 )

@@ -141,6 +141,7 @@ func (r *Round) signalOn(until func(Tally) bool, wake chan struct{}) <-chan stru
 	r.mu.Lock()
 	r.until = until
 	r.wake = wake
+	r.then = nil
 	r.unlockAndSignal()
 	return wake
 }

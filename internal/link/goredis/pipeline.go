@@ -24,7 +24,8 @@ type pipeline struct {
 	session  *session
 	commands []pipelinedCommand
 	checks   [][]string // follow the commands, to verify that the server is still the accepted one
-	identify bool       // a command has set Request.Identify
+	identify bool       // INFO is among the checks, if the server has a run_id
+	recheck  bool       // a command has set Request.Recheck, and the server is identifiable
 	waits    bool       // a command needs the replicas
 	doubt    link.Doubt // about earlier pipelines, when this one started
 	ctx      context.Context
@@ -48,6 +49,7 @@ type pipelinedCommand struct {
 	queuedCommand
 	args      []any
 	replicate bool
+	recheck   bool
 	tooLate   func() bool
 	result    link.Result // set by the worker
 }
@@ -71,10 +73,11 @@ func (pl *pipeline) add(c queuedCommand, r *link.Request, cfg *link.Config) {
 	replicate := r.Replicate && cfg.Replicas > 0
 	args = appendAny(args, r.Args)
 	pl.commands = append(pl.commands, pipelinedCommand{
-		queuedCommand: c, args: args, replicate: replicate, tooLate: r.TooLate,
+		queuedCommand: c, args: args, replicate: replicate, recheck: r.Recheck, tooLate: r.TooLate,
 	})
 	pl.waits = pl.waits || replicate
 	pl.identify = pl.identify || r.Identify
+	pl.recheck = pl.recheck || r.Recheck && pl.session.server.Identifiable()
 }
 
 // sealLocked prepares a pipeline for sending. The pool reconnects without notice, so some pipelines
@@ -86,6 +89,8 @@ func (pl *pipeline) sealLocked(parent context.Context) {
 	if s.server.IsCluster() {
 		return
 	}
+	// With half of that time left, the replies will probably be soon enough to need no INFO of their own.
+	pl.identify = pl.identify || pl.recheck && !s.identifiedWithin(maxIdentityAge/2)
 	if pl.identify && s.server.RunID != "" {
 		pl.checks = append(pl.checks, link.InfoServerCommand)
 	}
@@ -104,6 +109,7 @@ func (t *Transport) execute(pl *pipeline) {
 		return
 	}
 	t.roundTrip(pl, r.client, pl.commands, nil)
+	t.identifyAfter(pl, r.client)
 }
 
 // isWaitingForRoom reports whether pl may have been waiting for a connection since the last tick, so that its
@@ -190,6 +196,9 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 		reply, err := replyOf(check, execErr)
 		checkErr = cmp.Or(checkErr, link.Sanitize(err), pl.session.server.CheckUnchanged(&reply))
 	}
+	if pl.identify && checkErr == nil {
+		pl.session.noteIdentified(pl.startedAt)
+	}
 	for i, cmd := range sent {
 		c := &commands[i]
 		switch reply, err := replyOf(cmd.Cmd, execErr); {
@@ -200,7 +209,8 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 			c.result = link.Result{Err: link.Sanitize(err), Unknown: !neverSent(err)}
 			pl.mayStillExecute = pl.mayStillExecute || c.result.Unknown && !link.IsDisconnect(err)
 		case checkErr != nil:
-			c.result = link.Result{Err: checkErr, Unknown: true}
+			c.result = link.Result{Reply: reply}
+			c.distrust(checkErr)
 		case c.replicate:
 			c.result = link.Result{Reply: reply, ReplicaErr: replicaErr}
 		default:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
@@ -18,9 +19,12 @@ type session struct {
 
 	recovered chan struct{} // capacity 1; signals that a shard has recovered
 
+	identifiedAt atomic.Pointer[time.Time] // when an INFO that has shown this server was sent
+
 	// The transport's mutex guards these.
 	worked       bool
 	beating      bool // a heartbeat has no result yet
+	slow         bool // the last round trip has taken longer than a tick
 	checkedAt    time.Time
 	maxArgsCalls int32 // see mayBeConnecting
 }
@@ -38,6 +42,7 @@ func (t *Transport) runSession() (worked bool, err error) {
 	}
 	defer t.handler.Disconnected(&server)
 	s := &session{server: server, timeout: t.pipelineTimeout(time.Since(start)), checkedAt: time.Now()}
+	s.noteIdentified(time.Time{})
 	s.recovered = make(chan struct{}, 1)
 	s.ctx, s.end = context.WithCancelCause(t.ctx)
 	t.mu.Lock()
@@ -57,7 +62,7 @@ func (t *Transport) runSession() (worked bool, err error) {
 func (t *Transport) serve(s *session) {
 	ticker := time.NewTicker(link.Tick)
 	defer ticker.Stop()
-	for ticks := 1; ; ticks++ {
+	for {
 		t.route.Load().findGaps(s.ctx)
 		subscribed := t.subscriptions.follow(s)
 		select {
@@ -65,9 +70,7 @@ func (t *Transport) serve(s *session) {
 			t.handler.Tick()
 			t.masterCheck.repeatFailed(t)
 			t.tickShards(s)
-			if ticks%int(heartbeatInterval/link.Tick) == 0 {
-				t.heartbeat(s, subscribed)
-			}
+			t.heartbeat(s, subscribed)
 		case <-s.recovered:
 			t.handler.Up()
 		case <-s.ctx.Done():
@@ -111,28 +114,4 @@ const connectRoundTrips = 8
 // pipelineTimeout returns how long a pipeline may take, given the duration of the handshake.
 func (t *Transport) pipelineTimeout(handshake time.Duration) time.Duration {
 	return max(t.cfg.ReplyTimeout, min(connectRoundTrips*handshake, t.cfg.ConnectTimeout))
-}
-
-const heartbeatInterval = time.Second
-
-// heartbeat ends the session if the pool now leads to another server. It asks only if the owner needs to know, or
-// if there are subscriptions, which would stay on the old server.
-func (t *Transport) heartbeat(s *session, subscribed bool) {
-	identifiable := s.server.RunID != "" && !s.server.IsCluster()
-	needed := subscribed || t.cfg.Watchful != nil && t.cfg.Watchful()
-	if !identifiable || !needed {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.UnlockAndRun()
-	if t.current != s || s.beating {
-		return
-	}
-	identify := link.Query(link.InfoServerCommand, func(r *link.Result) {
-		s.beating = false
-		if err := s.server.CheckUnchanged(&r.Reply); err != nil {
-			s.end(err)
-		}
-	})
-	s.beating = t.SendLocked(identify, link.Background) == nil
 }

@@ -45,6 +45,7 @@ func (s *Servers) Connect(t *testing.T) (voters []*node.Node) {
 			Log:          func(slog.Level, string, ...any) {},
 			OnHealth:     func(error, time.Duration) {},
 			OnRejection:  func(error) {},
+			OnReplaced:   func() {},
 			OnReturn:     func() {},
 		})
 		t.Cleanup(n.Close)

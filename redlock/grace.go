@@ -1,0 +1,100 @@
+package redlock
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/node"
+	"github.com/redlock-go/redlock/internal/vote"
+)
+
+// A new server may lack the keys of valid locks, so it has a grace period; see package grace. This file has the two
+// sides of that: acquisitions wait for its end, and holders check their locks before it.
+
+const (
+	graceRetry = 100 * time.Millisecond
+
+	// maxGraceWait ends the wait of a call without WithWait for a server that keeps restarting.
+	maxGraceWait = 10 * time.Second
+
+	checkChunk = 2000 // checks in flight at a time
+)
+
+// needsGrace reports whether an attempt has failed that the nodes in their grace period could have won.
+func needsGrace(v vote.Votes) bool {
+	t, inGrace := v.Tally(), v.Count((*node.Result).InGrace)
+	return inGrace > 0 && !t.Won() && t.Yes+t.Pending()+inGrace >= vote.Majority(t.Total)
+}
+
+// awaitGrace pauses a call that has needed a node in its grace period since the given time, and reports whether
+// it makes another attempt.
+func (a *acquisition) awaitGrace(ctx context.Context, since time.Time) bool {
+	left := maxGraceWait - time.Since(since)
+	if a.opts.wait > 0 {
+		left = a.opts.wait - time.Since(a.start)
+	}
+	return a.m.quorum.Sleep(ctx, min(graceRetry, left), nil) && left > graceRetry
+}
+
+// checkAll checks all locks in the background, because node i has another server.
+func (m *Manager) checkAll(i int) {
+	locks, epoch := m.held.noteReplaced(i)
+	m.tasks.Go(func() {
+		// A later replacement starts again with all locks.
+		for unchecked := len(locks); len(locks) > 0 && m.ctx.Err() == nil && m.held.epoch.Load() == epoch; {
+			n := min(len(locks), checkChunk)
+			unanswered := m.check(locks[:n])
+			locks = append(locks[n:], unanswered...)
+			unchecked -= n
+			if unchecked <= 0 && len(unanswered) > 0 {
+				m.quorum.Sleep(m.ctx, graceRetry, nil)
+			}
+		}
+	})
+}
+
+// check ends the locks that a majority lacks, and repairs the others. It returns those that need another check.
+func (m *Manager) check(locks []*Lock) (unanswered []*Lock) {
+	settled := make([]bool, len(locks))
+	var decided sync.WaitGroup
+	var last *vote.Round
+	for i, l := range locks {
+		// An extension in progress may add time by the votes of the previous server, which this check does not cover.
+		busy := l.lease.inProgress(extending)
+		left := l.Remaining()
+		if left == 0 {
+			settled[i] = true
+			continue
+		}
+		r := m.quorum.Send(m.checkOp(l, left))
+		decided.Add(1)
+		r.When(vote.Tally.Decided, func() {
+			defer decided.Done()
+			settled[i] = m.conclude(m.ctx, confirmation{lock: l, op: "check"}, r) == nil && !busy || !l.Valid()
+		})
+		last = r
+	}
+	decided.Wait()
+	if last != nil { // the new server also gets the repairs, and must not fall so far behind that its queue overflows
+		m.quorum.Sleep(m.ctx, vote.MaxStragglerWait, last.Reached(vote.Tally.Complete))
+	}
+	for i, l := range locks {
+		if !settled[i] {
+			unanswered = append(unanswered, l)
+		}
+	}
+	return unanswered
+}
+
+// checkOp returns the operation that checks a lock with the given validity. It prolongs a key that the new server has
+// from before an extension, which would otherwise expire under its holder. It never creates one.
+func (m *Manager) checkOp(l *Lock, left time.Duration) node.Op {
+	op := node.Persist(l.record)
+	if !l.record.NoExpiry {
+		op = node.Extend(l.record, m.cfg.ttlFor(left))
+	}
+	op.Round = l.lease.nextRound()
+	op.Background = true
+	return op
+}
