@@ -22,4 +22,5 @@ key_prefix: "lock:"
 ttl: 10s
 
 # A promoted or restarted master may lack a lock, so it grants none for this long. No TTL may be longer.
+# Unlike the default grace period of 2 to 3 seconds, that also protects a holder that is cut off.
 restart_guard: 10s
