@@ -52,8 +52,8 @@ func (n *simNode) remaining(h *simHold) (left time.Duration, present bool) {
 	return min(left, n.PTTL(h.key)), present && n.Get(h.key) == readersMarker
 }
 
-func (s *simulation) startNodes(rng simRand) {
-	for i := range simPick(rng, 3, 3, 5) {
+func (s *simulation) startNodes(rng simRand, count int) {
+	for i := range count {
 		n := &simNode{
 			Node: s.net.Start(s.t, nodeAddress(i)), index: i,
 			admitted: make(map[*simService]bool), seen: make(map[*simService]time.Time),

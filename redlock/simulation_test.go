@@ -101,9 +101,8 @@ type simProfile struct {
 	renew, fence, reuse, handOver, share float64
 }
 
-func simulate(t *testing.T, seed uint64) {
-	rng := simRand{rand.New(rand.NewPCG(seed, 0))}
-	s := &simulation{
+func newSimulation(t *testing.T, seed uint64, rng simRand) *simulation {
+	return &simulation{
 		t: t, seed: seed, start: time.Now(), net: fakeredis.NewNet(),
 		tokens:   make(map[string]*simToken),
 		fences:   make(map[string]uint64),
@@ -121,9 +120,14 @@ func simulate(t *testing.T, seed uint64) {
 			share:     []float64{0, 0.3, 0.7}[seed%3],
 		},
 	}
+}
+
+func simulate(t *testing.T, seed uint64) {
+	rng := simRand{rand.New(rand.NewPCG(seed, 0))}
+	s := newSimulation(t, seed, rng)
 	defer s.report()
 	s.logf("%+v", s.simProfile)
-	s.startNodes(rng)
+	s.startNodes(rng, simPick(rng, 3, 3, 5))
 	s.startServices(rng)
 	for slot := range s.processes {
 		s.spawn(rng, func(rng simRand) { s.runWorker(rng, slot) })
@@ -137,6 +141,11 @@ func simulate(t *testing.T, seed uint64) {
 		s.spawn(rng, s.injectNodeFaults)
 		s.spawn(rng, s.injectCrashes)
 	}
+	s.finish()
+}
+
+// finish checks the invariants until all tasks have ended, and then the recovery.
+func (s *simulation) finish() {
 	stop := s.monitor()
 	s.tasks.Wait()
 	stop()
@@ -177,8 +186,9 @@ func (s *simulation) report() {
 	}
 	s.historyMu.Lock()
 	defer s.historyMu.Unlock()
-	s.t.Logf("replay: go test ./redlock -run TestSimulation -count 50 -failfast -sim.trace -sim.seeds 1 -sim.seed %d\n%s",
-		s.seed, strings.Join(s.history, "\n"))
+	test, _, _ := strings.Cut(s.t.Name(), "/")
+	s.t.Logf("replay: go test ./redlock -run '^%s$' -count 50 -failfast -sim.trace -sim.seeds 1 -sim.seed %d\n%s",
+		test, s.seed, strings.Join(s.history, "\n"))
 }
 
 type simRand struct{ *rand.Rand }
