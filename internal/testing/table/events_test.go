@@ -28,6 +28,11 @@ var events = []*event{
 	{"long-restart", 0, func(r *run, master *fakeredis.Node) {
 		r.killFor(longOutage, master)
 	}},
+	{"empty-restart", 0, func(r *run, _ *fakeredis.Node) {
+		r.loseAll()
+		r.disconnectAll((*fakeredis.Node).StartEmpty)
+		faketime.Sleep(gracePeriod) // which is no outage, because calls wait for its end
+	}},
 	{"hang", 0, func(r *run, master *fakeredis.Node) {
 		master.Pause()
 		r.outageFor(longOutage)
@@ -97,6 +102,7 @@ const (
 	longOutage    = 4500 * time.Millisecond // the manual says that a renewed lock survives almost 5s
 	lastingOutage = 12 * time.Second        // longer than any call may wait, and than the TTL
 	restartTime   = 500 * time.Millisecond  // of each server in a rolling restart
+	gracePeriod   = 3 * time.Second         // at most, after a server has started
 
 	replicationLag = 200 * time.Millisecond
 	electionTime   = 3 * time.Second
@@ -139,7 +145,7 @@ func (r *run) failOverAfter(master *fakeredis.Node, fail func()) {
 	r.sites[0].failOver()
 }
 
-// disconnectAll ends the connections to all masters, which stay up.
+// disconnectAll ends the connections to all masters, which accept new ones at once.
 func (r *run) disconnectAll(disconnect func(*fakeredis.Node)) {
 	for _, master := range r.masters() {
 		disconnect(master)

@@ -39,6 +39,9 @@ func (r *run) isBestEffort(guarantee string, v violation) bool {
 	if guarantee != exclusion && guarantee != survival {
 		return false
 	}
+	if guarantee == exclusion && r.hasGracePeriod() {
+		return false
+	}
 	if slices.ContainsFunc(v.holds, r.mayLackRepair) {
 		return true
 	}
@@ -61,14 +64,21 @@ func (r *run) mayLackRepair(h *hold) bool {
 	return r.workload.name == "extend" && r.isQuorum() && lostData && r.hasContender(h.caller)
 }
 
-// checkExclusion allows two holders only if the event has lost the lock of one, which then is not extended again.
+// hasGracePeriod reports whether the holders must learn of a loss before a rival can acquire. That needs a node
+// that is not a cluster, and an old server that has stopped accepting writes when the new one starts.
+func (r *run) hasGracePeriod() bool {
+	return !r.deployment.has(slots) && r.event.needs&lateDemotion == 0
+}
+
+// checkExclusion allows two holders only without a grace period, and only if the event has lost the lock of one,
+// which then is not extended again.
 func checkExclusion(r *run) (found []violation) {
 	for _, o := range r.overlaps {
 		about := fmt.Sprintf("acquired %q at %v, which %s held %v",
 			o.second.lock.Resource(), o.second.from, o.first.caller.name, o.first.span)
 		isTold := func(h *hold) bool { return r.mayHaveLost(h) && !r.extendedAfter(h, o.second.from) }
 		switch {
-		case !r.mayHaveLost(o.first) && !r.mayHaveLost(o.second):
+		case r.hasGracePeriod(), !r.mayHaveLost(o.first) && !r.mayHaveLost(o.second):
 			found = append(found, violated(o.second.caller, "%s", about).of(o.first))
 		case !isTold(o.first) && !isTold(o.second):
 			found = append(found, violated(o.second.caller, "%s and went on extending", about).of(o.first))
@@ -107,12 +117,12 @@ func checkJobRuns(r *run) (found []violation) {
 }
 
 // mayHaveLost reports whether the event may have lost a lock on a majority. In a quorum, that is possible
-// only before the lock has reached all nodes.
+// only before the lock has reached all nodes, or if they lose their data together.
 func (r *run) mayHaveLost(h *hold) bool {
 	return slices.ContainsFunc(r.losses, func(l loss) bool {
 		written := span{h.requestedAt, h.from}
 		switch {
-		case r.isQuorum():
+		case r.isQuorum() && !r.widespread:
 			written.to = h.repairedAt
 		case l.total:
 			written.to = forever

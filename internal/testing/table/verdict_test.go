@@ -185,12 +185,13 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// A guarantee is best effort only in four set-ups, and only if it is exclusion or survival.
+// A guarantee is best effort only in four set-ups, and only if it is survival, or exclusion without a grace period.
 func TestJudge_BestEffort(t *testing.T) {
 	cells := everyCell()
 	for name, isBestEffort := range map[string]bool{
 		"do/quorum/address/documented-acl/rolling-restart":            true,
 		"do/cluster/address/documented-acl/rolling-restart":           false,
+		"do/quorum/client/documented-acl/empty-restart":               false,
 		"do/quorum/client/documented-acl/short-restart":               false,
 		"do/failover-address/client/documented-acl/writable-demotion": true,
 		"do/failover-address/address/no-channels/writable-demotion":   false,
@@ -215,7 +216,7 @@ func TestJudge_BestEffort(t *testing.T) {
 		for _, b := range r.checkGuarantees() {
 			promised[b.rule] = b.promised
 		}
-		want := map[string]bool{exclusion: !isBestEffort, survival: !isBestEffort, noLeaks: true}
+		want := map[string]bool{exclusion: !isBestEffort || r.hasGracePeriod(), survival: !isBestEffort, noLeaks: true}
 		if !maps.Equal(promised, want) {
 			t.Errorf("%s: promised = %v, want %v", name, promised, want)
 		}
