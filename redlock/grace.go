@@ -2,6 +2,7 @@ package redlock
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,7 +19,8 @@ const (
 	// maxGraceWait ends the wait of a call without WithWait for a server that keeps restarting.
 	maxGraceWait = 10 * time.Second
 
-	checkChunk = 2000 // checks in flight at a time
+	checkChunk    = 2000 // checks in flight at a time
+	maxCheckDelay = time.Second
 )
 
 // needsGrace reports whether an attempt has failed that the nodes in their grace period could have won.
@@ -40,6 +42,7 @@ func (a *acquisition) awaitGrace(ctx context.Context, since time.Time) bool {
 // checkAll checks all locks in the background, because node i has another server.
 func (m *Manager) checkAll(i int) {
 	locks, epoch := m.held.noteReplaced(i)
+	start := time.Now()
 	m.tasks.Go(func() {
 		// A later replacement starts again with all locks.
 		for unchecked := len(locks); len(locks) > 0 && m.ctx.Err() == nil && m.held.epoch.Load() == epoch; {
@@ -48,7 +51,7 @@ func (m *Manager) checkAll(i int) {
 			locks = append(locks[n:], unanswered...)
 			unchecked -= n
 			if unchecked <= 0 && len(unanswered) > 0 {
-				m.quorum.Sleep(m.ctx, graceRetry, nil)
+				m.quorum.Sleep(m.ctx, min(max(graceRetry, time.Since(start)/20), maxCheckDelay), nil)
 			}
 		}
 	})
@@ -71,12 +74,16 @@ func (m *Manager) check(locks []*Lock) (unanswered []*Lock) {
 		decided.Add(1)
 		r.When(vote.Tally.Decided, func() {
 			defer decided.Done()
+			if !r.Tally().Won() && m.majorityLacks(l) {
+				m.lose(l, ErrLost)
+			}
 			settled[i] = m.conclude(m.ctx, confirmation{lock: l, op: "check"}, r) == nil && !busy || !l.Valid()
 		})
 		last = r
 	}
 	decided.Wait()
-	if last != nil { // the new server also gets the repairs, and must not fall so far behind that its queue overflows
+	// The new server also gets the repairs, and must not fall so far behind that its queue overflows.
+	if last != nil && slices.ContainsFunc(locks, (*Lock).Valid) {
 		m.quorum.Sleep(m.ctx, vote.MaxStragglerWait, last.Reached(vote.Tally.Complete))
 	}
 	for i, l := range locks {
@@ -85,6 +92,18 @@ func (m *Manager) check(locks []*Lock) (unanswered []*Lock) {
 		}
 	}
 	return unanswered
+}
+
+// majorityLacks reports whether l has lost a key, and too few nodes can still have one. A node that does not reply to
+// the check cannot if it has never been sent the key.
+func (m *Manager) majorityLacks(l *Lock) bool {
+	possible := 0
+	for _, n := range m.quorum.Nodes {
+		if n.MayHold(l.record) {
+			possible++
+		}
+	}
+	return possible < vote.Majority(len(m.quorum.Nodes)) && !isIntact(l)
 }
 
 // checkOp returns the operation that checks a lock with the given validity. It prolongs a key that the new server has

@@ -215,3 +215,18 @@ func TestQuorum_LargeNumbers(t *testing.T) {
 		requireTTL(2 * month)
 	})
 }
+
+// No call waits for a grace period, on new nodes or on restarted ones.
+func TestQuorum_NoGracePeriod(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		q := redlocktest.New(t, 1)
+		acquire(t, q.Manager, "before")
+		q.StopNode(0)
+		q.StartNode(0)
+		faketime.Advance(time.Second) // the manager reconnects
+		acquire(t, q.Manager, "after")
+		require.Equal(t, "duration of both calls and the restart", time.Since(start), time.Second)
+	})
+}

@@ -45,7 +45,7 @@ type Config struct {
 	HandOver func()
 
 	// Watchful reports whether a restart of the server must be noticed while no commands are sent. It may
-	// be nil, and must not block. Only a client's pool needs it, because that hides the loss of a connection.
+	// be nil, and must not block.
 	Watchful func() bool
 }
 

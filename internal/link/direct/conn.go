@@ -263,13 +263,23 @@ func (c *conn) monitor() {
 			_ = c.SetWriteDeadline(time.Now().Add(lingerAtClose))
 			return
 		case <-ticker.C:
-			if ticks%int(link.CheckInterval/link.Tick) == 0 {
+			if ticks%int(link.CheckInterval/link.Tick) == 0 || ticks%heartbeatTicks == 0 && c.needsHeartbeat() {
 				c.transport.query(c.checkRole, c.server.RoleCommand...)
 			}
 			c.transport.handler.Tick()
 			c.checkProgress()
 		}
 	}
+}
+
+// heartbeatTicks is the time between two heartbeats. With the reply timeout, it has to fit into a grace period.
+const heartbeatTicks = 2
+
+// needsHeartbeat reports whether the role is checked more often, to find a server that has vanished without closing the
+// connection, as when its host reboots or its virtual IP moves.
+func (c *conn) needsHeartbeat() bool {
+	watchful := c.transport.cfg.Watchful
+	return c.server.Identifiable() && watchful != nil && watchful()
 }
 
 // checkProgress ends a connection whose reply is overdue. It allows one more tick, because that fails

@@ -25,6 +25,7 @@ type session struct {
 	worked       bool
 	beating      bool // a heartbeat has no result yet
 	slow         bool // the last round trip has taken longer than a tick
+	replaced     bool // it ends when the pipelines in flight have shown what they have written, or at the next tick
 	checkedAt    time.Time
 	maxArgsCalls int32 // see mayBeConnecting
 }
@@ -85,6 +86,9 @@ func (t *Transport) tickShards(s *session) {
 	delay := time.Since(start)
 	t.mu.Lock()
 	defer t.mu.UnlockAndRun()
+	if s.replaced {
+		t.endSessionLocked(s, link.ErrServerChanged)
+	}
 	for _, shard := range t.shards {
 		if t.current == s {
 			shard.expireLocked(delay) // can end the session
