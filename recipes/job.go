@@ -59,7 +59,7 @@ const (
 // The methods wait for an earlier run and through an outage, for as long as [redlock.WithWait] says. By default
 // they wait until the lock of a crashed run would have expired. That is 1.5 times the default TTL, or 1.5 times the
 // remaining time of the earlier run's lock if that is longer, but at most half the period. They always wait for at
-// least a second.
+// least a second, and for the end of a server's grace period.
 //
 // In three cases, the lock gets Config.TTL in place of the default TTL. If that is too long, pass
 // [redlock.WithTTL]. The wait is always computed as above. The cases are:

@@ -16,7 +16,7 @@ import (
 // The first caller marks the period, with a lock on Name+":period" that is left to expire about two
 // thirds of the period after its call. No clocks are compared. Every period runs exactly once as long as its
 // triggers are less than a third of the period apart. Of more frequent triggers, at most one in two thirds of
-// the period runs the job. With [redlock.Config.RestartGuard], data loss can repeat a period, but runs do not overlap.
+// the period runs the job. If the nodes lose their data, a period can be repeated.
 type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
@@ -34,8 +34,8 @@ type Once struct {
 // If fn fails or the process crashes, the period is not repeated, unless fn returns [ErrNotStarted]. If
 // the previous run still has the lock, it may have crashed, so Do waits for as long as a [Job] does.
 // [redlock.WithWait] replaces that time. It also makes Do wait through an outage, for a third of the period
-// at most, after which another caller's mark may be gone. If the period is only a few seconds, the time to
-// reconnect can delay the mark so much that the next period is skipped.
+// at most, after which another caller's mark may be gone. The time to reconnect or a server's grace period
+// can delay the mark by 3s. If the period is only a few seconds, that can skip the next one.
 // A restart quarantine counts as an outage.
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.

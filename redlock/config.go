@@ -45,7 +45,7 @@ type Config struct {
 	TTL time.Duration
 
 	// NodeTimeout, if set, limits a call's wait for a node's reply, including any time spent connecting.
-	// It is best left unset, unless replies take longer than a second.
+	// It is best left unset, unless replies take longer than a second. It does not limit the wait for a grace period.
 	//
 	// By default, a call waits for a majority for half the lock's TTL, at most 2s, and then for the
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no
@@ -97,7 +97,10 @@ type Config struct {
 	// RestartGuard is how long a node is quarantined after a restart, a promotion or a loss of data,
 	// so that it cannot grant a lock that it has forgotten. It is also the longest allowed TTL.
 	// All processes that share locks need the same value. A new deployment waits for it once, or
-	// calls [Manager.Admit]. It is not supported on a Redis Cluster. The default is no guard.
+	// calls [Manager.Admit]. It is not supported on a Redis Cluster.
+	//
+	// The default is no guard. Such a node then has a grace period of 2 to 3s, in which the locks that it has lost
+	// end early. Set a guard if a holder needs its whole TTL.
 	RestartGuard time.Duration
 }
 

@@ -82,6 +82,10 @@ type Manager struct {
 // The error matches [ErrTaken] if the resource is held, and [ErrNoQuorum] if too few nodes replied.
 // Locks are not reentrant: see [ErrAlreadyHeld]. A resource has 1 to 1,024 bytes.
 //
+// A server that has just started or taken over has a grace period of up to 3s. A call that needs its vote waits for
+// that, unless ctx, a positive WithWait or [Manager.Close] ends the wait; see also [Manager.Admit]. Without a positive
+// WithWait, it gives up after 10s on a server that keeps restarting.
+//
 // In an outage, an attempt takes up to 4s by default, or 6s if a majority reconnects and then stops responding
 // again. A caller that was already waiting can take 2s more. Until the manager has noticed the outage, the
 // error can still match ErrTaken because of an earlier reply. The manager never notices a server that is merely
@@ -95,9 +99,9 @@ func (m *Manager) Lock(ctx context.Context, resource string, opts ...LockOption)
 	return m.acquire(ctx, "lock", resource, opts, (*acquisition).wait)
 }
 
-// TryLock is like [Manager.Lock], but returns [ErrTaken] instead of waiting for a holder. The lock is not
-// renewed either. If concurrent callers split the vote, TryLock retries, so that normally one of them
-// succeeds. ErrTaken does not prove that another caller gets the lock.
+// TryLock is like [Manager.Lock], but returns [ErrTaken] instead of waiting for a holder. It does wait for a server's
+// grace period. The lock is not renewed either. If concurrent callers split the vote, TryLock retries, so that normally
+// one of them succeeds. ErrTaken does not prove that another caller gets the lock.
 //
 // It acquires a free resource even if others are waiting for it. The exceptions are a reader, which
 // gives way to a waiting writer, and a call with [WithoutBarging].

@@ -157,6 +157,9 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // NewFailoverClusterClient, use [Config.KeyPrefix] instead of such a hook. Hooks do
 // not receive the caller's context, and must not repeat commands.
 //
+// The pool reconnects without notice, so the Manager sends INFO to detect a restart or a failover: with an
+// occasional lock, and once a second while one is held. Hooks and a Limiter see those commands.
+//
 // In EVAL and EVALSHA, the number of keys is a string. A hook that expects an int
 // panics, or leaves those keys as they are. Stop all processes before you correct
 // it or otherwise change which keys it rewrites, or there can be two holders.
@@ -170,7 +173,7 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A ClusterSlots function must be safe for concurrent use. A client that uses one
 // to shard keys over standalone servers is safe only while no slot moves without
-// its keys. In a quorum, it loses its vote in most extensions. With Replicas, it is refused.
+// its keys. It has no grace period. In a quorum, it loses its vote in most extensions. With Replicas, it is refused.
 //
 // Calls wait while the pool is full. With a PipelinePoolSize of -1, renewals share the pool with your own
 // commands, so blocking commands such as BLPOP must leave a connection free.

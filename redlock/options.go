@@ -69,7 +69,9 @@ func WithOwnerNote(note string) LockOption {
 // WithWait makes [Manager.Lock] and [Manager.Do] wait up to d for the lock, both for its holder and
 // through an outage such as a failover. If d elapses first, they return [ErrTaken] or [ErrNoQuorum].
 // Unlike a context's deadline, d does not limit how long the function passed to Do may run. If d is 0,
-// they try once. [Manager.TryLock] does not wait, even with this option.
+// they try once. [Manager.TryLock] does not wait for a holder or an outage, even with this option.
+//
+// A positive d also limits the wait for a server's grace period, in TryLock too. A d of 0 does not.
 //
 // The first attempt gets at least a second, so that it has time to connect.
 func WithWait(d time.Duration) LockOption {

@@ -31,6 +31,9 @@
 // the calls that wait for every node, such as Inspect, Resume, Close and those with
 // [redlock.WithToken], by up to NodeTimeout. That is 5 seconds for [Quorum.Manager].
 //
+// The nodes have no grace period, so no call waits for a new or restarted one, and a holder finds a loss only when
+// it next contacts them.
+//
 // # Time
 //
 // In a [testing/synctest] bubble, keys expire by the bubble's fake clock, so a
