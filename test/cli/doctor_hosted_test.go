@@ -26,7 +26,7 @@ func TestDoctor_HostedPrimary(t *testing.T) {
 			b.doctor(0, counts{"replicas warning": 0})
 
 			primary.StartReplica(t, primary.Port, options)
-			b.requireFix(b.run("redlock doctor", 0, "two holders"), "warning +replicas", `"One hosted primary"`)
+			b.requireFix(b.run("redlock doctor", 0, "second holder"), "warning +replicas", `"One hosted primary"`)
 			b.doctor(0, counts{"replicas warning": 0}, "--nodes '"+b.nodes+others+"'")
 
 			b.writeGuarded()

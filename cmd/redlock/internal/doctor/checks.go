@@ -138,7 +138,7 @@ func (n *node) replicas(cfg redlock.Config) verdict {
 			return verdict{Warning, detail, "run two replicas of each master, add replicas=1 to the node, and set ttl to 60s " +
 				`(see "Redis Cluster" in docs/deployment.md)`}
 		case asynchronous && plainAddress && cfg.RestartGuard == 0:
-			const detail = "the master has a replica, and a failover can cause two holders if that replica lacks a lock"
+			const detail = "the master has a replica, and a process that starts just after a failover can be a second holder"
 			return verdict{Warning, detail, guardOrAccept}
 		}
 	}

@@ -63,6 +63,7 @@ func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) n
 	err := withNode(ctx, unguarded, config, func(m *redlock.Manager) error {
 		n.masters = observeMasters(ctx, m, cfg, config)
 		if n.usable() {
+			_ = m.Admit(ctx) // the probes have names of their own, and need not wait for a grace period
 			n.permissions = checkPermissions(ctx, m, cfg, n)
 		}
 		if n.clustered() {
