@@ -38,6 +38,9 @@ const (
 
 var binDir string // contains the command
 
+// bedServer describes the servers of newBed, which are started ahead of time.
+var bedServer = servers.Options{Password: password}
+
 func TestMain(m *testing.M) {
 	logging.Disable()
 	binDir = os.Getenv(builtCommand)
@@ -48,7 +51,7 @@ func TestMain(m *testing.M) {
 	os.Exit(buildAndRun(m))
 }
 
-func buildAndRun(m *testing.M) int {
+func buildAndRun(m *testing.M) (status int) {
 	var err error
 	binDir, err = os.MkdirTemp("", "redlock-cli")
 	if err != nil {
@@ -57,6 +60,13 @@ func buildAndRun(m *testing.M) int {
 	}
 	defer os.RemoveAll(binDir)
 	cleanUpOnInterrupt()
+	stopReserve := servers.StartAhead(servers.Installed, 64, bedServer)
+	defer func() {
+		if err := stopReserve(); err != nil {
+			fmt.Println(err)
+			status = 1
+		}
+	}()
 	if err := command.Build("../..", binDir); err != nil {
 		fmt.Println(err)
 		return 1
@@ -82,7 +92,7 @@ func newBed(t *testing.T, n int) *bed {
 func newSerialBed(t *testing.T, n int) *bed {
 	b := &bed{T: t, dir: t.TempDir()}
 	for range n {
-		b.add(servers.Options{Password: password})
+		b.add(bedServer)
 	}
 	return b
 }

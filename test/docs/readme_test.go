@@ -70,5 +70,6 @@ func requireWithoutEach(t *testing.T, all []*servers.Server, program, pattern st
 			t.Fatalf("without %s, the program printed %q, %v; want %s", down.Addr, out, err, want)
 		}
 		down.Restart(t)
+		down.AwaitAge(t)
 	}
 }

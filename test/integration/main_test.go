@@ -46,9 +46,11 @@ func run(m *testing.M) int {
 	redis.SetLogger(discardLog{})
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: zone.dial}
 
+	stopReserve := servers.StartAhead(servers.Default, 32, servers.Options{})
+
 	code := m.Run()
 
-	problems := errors.Join(closePools(), servers.Close(), goleak.Find(goRedisLeaks...))
+	problems := errors.Join(stopReserve(), closePools(), servers.Close(), goleak.Find(goRedisLeaks...))
 	if text := globalLog.String(); strings.Contains(text, "redlock") {
 		problems = errors.Join(problems, fmt.Errorf("a manager without a logger has logged: %s", text))
 	}

@@ -39,6 +39,10 @@ type Options struct {
 	// Clock gives the server a wall clock that [Server.SetClock] can move.
 	Clock bool
 
+	// Young hands the server out at once, in its grace period. It is for a test of that period, and for one
+	// that acquires nothing on the server, or only with a restart guard.
+	Young bool
+
 	old       bool // it is Redis 6.0
 	sentinel  bool
 	masterTLS *TLS // of the masters that a Sentinel watches

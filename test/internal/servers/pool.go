@@ -6,8 +6,6 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
 // Pool is a number of servers of one kind that a whole run shares. Tests that
@@ -31,9 +29,7 @@ func (p *Pool) Servers() ([]*Server, error) {
 		return p.servers, nil
 	}
 	var err error
-	p.servers, err = startAll(p.size, func(int) (*Server, error) {
-		return start(context.Background(), p.kind, Options{}, loopback.Port())
-	})
+	p.servers, err = startOld(context.Background(), p.kind, p.size, Options{})
 	return p.servers, err
 }
 

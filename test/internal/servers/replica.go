@@ -19,6 +19,7 @@ func (s *Server) StartReplica(t testing.TB, port int, options Options) *Server {
 		"repl-diskless-sync-delay 0",
 		fmt.Sprintf("replicaof %s %d", loopback.Host, port),
 	)
+	options.Young = true // a promotion has a grace period anyway
 	replica := Start(t, s.Kind, options)
 	if err := await(t.Context(), func(ctx context.Context) error { return checkOnline(ctx, s, replica) }); err != nil {
 		t.Fatal(err)

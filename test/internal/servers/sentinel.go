@@ -68,7 +68,8 @@ type Group struct {
 }
 
 // StartSentinels starts Sentinels that stop with the test. It returns when they
-// know each other and every replica, so that a failover can happen.
+// know each other and every replica, so that a failover can happen, and
+// the servers are past their grace period.
 func StartSentinels(t testing.TB, kind Kind, options SentinelOptions) *Sentinels {
 	t.Helper()
 	Need(t, kind)
@@ -253,6 +254,11 @@ func (s *Sentinels) start(ctx context.Context, kind Kind) error {
 	}
 	if err := s.tune(ctx); err != nil {
 		return err
+	}
+	for _, server := range watched {
+		if err := server.awaitAge(ctx); err != nil {
+			return err
+		}
 	}
 	return await(ctx, s.everyoneKnown)
 }

@@ -52,7 +52,8 @@ type runner interface {
 	output() string
 }
 
-// Start starts a server that stops with the test. It fails the test if kind cannot run.
+// Start starts a server that stops with the test, and returns when it is past its grace period. That takes up to 3 s,
+// but see [StartAhead] and [Options.Young]. It fails the test if kind cannot run.
 func Start(t testing.TB, kind Kind, options Options) *Server {
 	t.Helper()
 	return StartN(t, kind, 1, options)[0]
@@ -65,9 +66,7 @@ func StartN(t testing.TB, kind Kind, n int, options Options) []*Server {
 	if options.Clock {
 		needClock(t)
 	}
-	started, err := startAll(n, func(int) (*Server, error) {
-		return start(t.Context(), kind, options, loopback.Port())
-	})
+	started, err := startOld(t.Context(), kind, n, options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +216,7 @@ func (s *Server) Kill(t testing.TB) {
 }
 
 // Restart starts a server that was killed, or kills it first. It has its old
-// address; what it knew is gone but for Options.Durable.
+// address; what it knew is gone but for Options.Durable. It is then in its grace period.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	if s.runner.alive() {
