@@ -54,7 +54,7 @@ func (d *deployment) doctor(program string) string {
 	return runDoctor(d.t, program, dir, deployCommands(d.t, "Check")[0])
 }
 
-// If "default" has no permissions, doctor warns, and the restart of the drill gives two holders. The command of
+// If "default" has no permissions, doctor warns, and the restart of the drill loses locks. The command of
 // docs/deployment.md cures both, and does not open the servers.
 func TestDoctor_DefaultUser(t *testing.T) {
 	t.Parallel()
@@ -74,7 +74,7 @@ func TestDoctor_DefaultUser(t *testing.T) {
 			d.start()
 			problems := d.doctor(program)
 			require.Equal(t, "warnings in "+problems, strings.Count(problems, "persistence warning: a restart can"), 3)
-			require.ErrorIs(t, d.crashAll(), errTwoHolders)
+			require.ErrorIs(t, d.crashAll(), errGone)
 
 			d.administer(grant)
 			require.NoError(t, d.crashAll())

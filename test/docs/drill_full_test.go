@@ -188,7 +188,7 @@ func (d *deployment) hold() (held []*redlock.Lock) {
 	return held
 }
 
-var errTwoHolders = errors.New("two holders")
+var errGone = errors.New("gone")
 
 // challenge returns an error if a rival gets a lock that is still valid, or if a quorum no longer lists it. It releases
 // the locks.
@@ -204,12 +204,12 @@ func (d *deployment) challenge(held []*redlock.Lock) error {
 			return err
 		})
 		if d.layout == quorumLayout && len(listing.Locks) != 1 {
-			errs = append(errs, fmt.Errorf("%v is gone", lock))
+			errs = append(errs, fmt.Errorf("%v is %w", lock, errGone))
 		}
 		d.await(func() error {
 			_, err := rival.TryLock(ctx, lock.Resource())
 			if err == nil && lock.Valid() {
-				errs = append(errs, fmt.Errorf("%w of %v", errTwoHolders, lock))
+				errs = append(errs, fmt.Errorf("two holders of %v", lock))
 			}
 			if errors.Is(err, redlock.ErrTaken) {
 				return nil

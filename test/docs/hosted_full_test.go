@@ -41,9 +41,10 @@ func TestHosted_Failover(t *testing.T) {
 	}{
 		{defaults, true, 2 * time.Second, (*hostedPrimary).requireSurvival},
 		{defaults, true, 15 * time.Second, (*hostedPrimary).requireExpiry},
+		{defaults, false, 0, (*hostedPrimary).requireLoss},
 		{defaults, false, 0, (*hostedPrimary).requireSecondHolder},
 		{longTTL, true, 30 * time.Second, (*hostedPrimary).requireSurvival},
-		{longTTL, false, 0, (*hostedPrimary).requireSecondHolder},
+		{longTTL, false, 0, (*hostedPrimary).requireLoss},
 		{guard, true, 0, (*hostedPrimary).requireQuarantine},
 		{guard, true, 30 * time.Second, (*hostedPrimary).requireQuarantine},
 		{guard, false, 0, (*hostedPrimary).requireQuarantine},
@@ -57,6 +58,7 @@ func TestHosted_Failover(t *testing.T) {
 						h.stopReplication()
 					}
 					h.acquire()
+					require.Eventually(t, func() error { return h.rival.Ping(t.Context()) })
 					if c.replicated {
 						h.awaitReplication()
 					}
@@ -216,7 +218,14 @@ func (h *hostedPrimary) requireExpiry() {
 	h.rivalAcquires()
 }
 
-// requireSecondHolder requires two holders, of which the first finds out when it renews.
+// requireLoss requires that the lock has ended by the time that the rival gets it.
+func (h *hostedPrimary) requireLoss() {
+	h.holderRoute.Up(h.t)
+	h.rivalAcquires()
+	require.ErrorIs(h.t, h.lock.Err(), redlock.ErrLost)
+}
+
+// requireSecondHolder requires two holders if the first is cut off throughout the grace period. It finds out later.
 func (h *hostedPrimary) requireSecondHolder() {
 	h.rivalAcquires()
 	require.NoError(h.t, h.lock.Err())
