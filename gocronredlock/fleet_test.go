@@ -32,7 +32,7 @@ type fleet struct {
 	lockOpts   []redlock.LockOption // of new instances
 	epoch      time.Time
 	options    []gocron.SchedulerOption // of new instances
-	requests   atomic.Int64             // to all nodes
+	requests   atomic.Int64             // to all nodes, except for the heartbeats of a holder
 
 	mu      sync.Mutex                 // guards the fields below
 	starts  map[string][]time.Duration // by job, since epoch
@@ -215,7 +215,8 @@ func (c lossyConn) Write(p []byte) (int, error) {
 	if c.in.partitioned.Load() {
 		return len(p), nil
 	}
-	c.in.f.requests.Add(1 + int64(bytes.Count(p, []byte("\r\n*")))) // a write can hold several
+	requests := 1 + bytes.Count(p, []byte("\r\n*")) // a write can hold several
+	c.in.f.requests.Add(int64(requests - bytes.Count(p, []byte("\nHELLO\r"))))
 	return c.Conn.Write(p)
 }
 

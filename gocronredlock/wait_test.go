@@ -74,7 +74,7 @@ func TestWait_Requests(t *testing.T) {
 		f.advanceTo(119)
 		before := f.requests.Load()
 		f.advanceTo(135)
-		require.Between(f.t, "requests per node", (f.requests.Load()-before)/3, 1, 35)
+		require.Between(f.t, "requests per node", (f.requests.Load()-before)/3, 1, 26)
 		f.wantStarts("job", 60, 120)
 	})
 }
