@@ -37,8 +37,8 @@ import (
 	"github.com/redlock-go/redlock/redlocktest"
 )
 
-// gracePeriod is how long the work in progress may take at shutdown.
-const gracePeriod = 20 * time.Second
+// maxShutdown is how long the work in progress may take at shutdown.
+const maxShutdown = 20 * time.Second
 
 func main() {
 	logger := slog.New(slog.NewTextHandler(os.Stderr, nil))
@@ -146,9 +146,9 @@ func (s *service) serve(ctx context.Context, listener net.Listener) error {
 }
 
 // shutDown waits for the requests and the canceled job, and then closes the manager.
-// If they outlast the grace period, it leaves their locks to expire.
+// If they outlast maxShutdown, it leaves their locks to expire.
 func (s *service) shutDown(server *http.Server, jobDone <-chan struct{}) error {
-	grace, cancel := context.WithTimeout(context.Background(), gracePeriod)
+	grace, cancel := context.WithTimeout(context.Background(), maxShutdown)
 	defer cancel()
 	if err := server.Shutdown(grace); err != nil {
 		return fmt.Errorf("waiting for the requests: %w", err)

@@ -37,8 +37,8 @@ func (l stubbornLedger) SendReminders(ctx context.Context) error {
 	return errors.Join(sleep(l.job)(context.Background()), l.memoryLedger.SendReminders(ctx))
 }
 
-// A shutdown waits for the work in progress, and then closes the manager. If the work outlasts the
-// grace period, the shutdown fails, and the work keeps its lock.
+// A shutdown waits for the work in progress, and then closes the manager. If the work outlasts
+// maxShutdown, the shutdown fails, and the work keeps its lock.
 func TestServe_Shutdown(t *testing.T) {
 	for name, tc := range map[string]struct {
 		payment, job time.Duration
@@ -48,8 +48,8 @@ func TestServe_Shutdown(t *testing.T) {
 	}{
 		"slow payment":  {payment: 5 * time.Second, wantTime: 5 * time.Second},
 		"slow job":      {job: 5 * time.Second, wantTime: 5 * time.Second},
-		"stuck payment": {payment: time.Minute, wantTime: gracePeriod, wantErr: context.DeadlineExceeded, wantLocks: 1},
-		"stuck job":     {job: time.Minute, wantTime: gracePeriod, wantErr: context.DeadlineExceeded, wantLocks: 1},
+		"stuck payment": {payment: time.Minute, wantTime: maxShutdown, wantErr: context.DeadlineExceeded, wantLocks: 1},
+		"stuck job":     {job: time.Minute, wantTime: maxShutdown, wantErr: context.DeadlineExceeded, wantLocks: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
