@@ -51,8 +51,8 @@ type Config struct {
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no
 	// majority replies, it waits up to [Node.ConnectTimeout] for working connections, and retries once.
 	//
-	// If it is set, neither a call nor the release of Do waits for a restart, unless the only node is an existing
-	// client. [Node.Replicas] must acknowledge each write within three quarters of the timeout. An unresponsive
+	// If it is set, neither a call nor the release of Do waits for a server that is down, unless the only node is an
+	// existing client. [Node.Replicas] must acknowledge each write within three quarters of the timeout. An unresponsive
 	// connection is replaced after four times the timeout, or a second if that is longer.
 	//
 	// An automatic renewal normally accepts later replies, so a lock can survive while calls time out. A call of Extend or

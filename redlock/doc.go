@@ -28,10 +28,10 @@
 // # Limits
 //
 // A lock is a lease: it expires unless it is renewed. A restart or a failover can end it early. The new server then
-// has a grace period of 2 to 3 seconds, in which it grants no lock and the holders learn what it has lost.
+// has a grace period of 2 to 3 seconds, in which acquisitions wait and the holders learn what it has lost.
 //
-// There can be two holders if one of them is paused beyond the expiry, if it is paused or cut off throughout a grace
-// period, if a clock jumps, or if a running server loses the lock, as through eviction. A cluster has no grace period.
+// There can be two holders if one of them is paused beyond the expiry, if a clock jumps, or after a loss of data that
+// the grace period does not cover.
 // If correctness depends on the lock, request fencing tokens with [WithFence], and have the protected
 // resource reject stale ones. The page on [safety] says what happens in each failure.
 //

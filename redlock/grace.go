@@ -44,7 +44,8 @@ func (m *Manager) checkAll(i int) {
 	locks, epoch := m.held.noteReplaced(i)
 	start := time.Now()
 	m.tasks.Go(func() {
-		// A later replacement starts again with all locks.
+		// Unanswered locks rejoin the list, and the retries back off once each lock has had a check. A later
+		// replacement starts again with all locks.
 		for unchecked := len(locks); len(locks) > 0 && m.ctx.Err() == nil && m.held.epoch.Load() == epoch; {
 			n := min(len(locks), checkChunk)
 			unanswered := m.check(locks[:n])

@@ -119,7 +119,7 @@ type Node struct {
 	//
 	// It also keeps a master that is cut off from its replicas from granting locks,
 	// which [Config.RestartGuard] does not. Give each master two replicas, and set
-	// Replicas to 1. Behind Sentinel, use the guard too.
+	// Replicas to 1.
 	Replicas int
 
 	// ConnectTimeout limits dialing plus authentication. Defaults to 2s.

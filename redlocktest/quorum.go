@@ -100,9 +100,6 @@ func (q *Quorum) StopNode(i int) {
 
 // StartNode restarts node i at the same address with no data. Managers use the
 // node again within a second. It has no effect on a running or paused node.
-//
-// Unlike a real server, the node has no grace period, so no call waits. A holder
-// therefore notices the loss only at its next renewal or Extend.
 func (q *Quorum) StartNode(i int) {
 	n := q.nodes[i]
 	n.mu.Lock()

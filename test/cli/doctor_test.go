@@ -245,7 +245,7 @@ func TestDoctor_SentinelReplicas(t *testing.T) {
 	b.nodes = listed
 	b.writeGuarded()
 	b.admit()
-	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "add replicas=1", "set restart_guard")
+	b.run("redlock doctor --config guard.yaml", 0, "even with a guard", "add replicas=1")
 }
 
 // If TLS covers only the master, doctor names sentinel_tls on either port of a Sentinel, and passes once that is set.

@@ -15,7 +15,7 @@ import (
 // The pool reconnects without notice, which hides a restart or a failover. This file finds those with INFO.
 
 const (
-	// maxIdentityAge is how long after an INFO a reply is taken to be from the same server. No restart is that fast.
+	// maxIdentityAge is how long an INFO vouches for later replies. No server restarts that fast.
 	maxIdentityAge = 10 * time.Millisecond
 
 	heartbeatInterval = time.Second
@@ -52,8 +52,8 @@ func (t *Transport) identifyAfter(pl *pipeline, via redis.Cmdable) {
 	}
 }
 
-// distrust applies the failure of a check to a command that has its reply. For a Recheck, the reply of another server
-// is kept, because it shows what the command has done there.
+// distrust applies a failed check to a command that has its reply. An acquire keeps the reply of another server,
+// which shows what it has written there.
 func (c *pipelinedCommand) distrust(checkErr error) {
 	if c.recheck && errors.Is(checkErr, link.ErrServerChanged) {
 		c.result.Replaced = true

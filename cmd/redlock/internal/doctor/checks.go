@@ -82,8 +82,7 @@ func (s server) reachability() verdict {
 // sentinels returns the verdict on a node behind Sentinel whose old master could go on granting locks after a
 // failover, or the zero verdict. alone is whether it is the only node.
 func sentinels(n redlock.Node, alone bool) verdict {
-	fix := "run two replicas, add replicas=1 to the node, and set restart_guard in the configuration " +
-		`(see "Sentinel and failover" in docs/deployment.md)`
+	fix := "run two replicas, and add replicas=1 to the node " + `(see "Sentinel and failover" in docs/deployment.md)`
 	if len(n.Sentinels) == 1 {
 		fix += "; also list the address of each Sentinel"
 	}
@@ -229,7 +228,8 @@ func (s server) persistence(cfg redlock.Config) verdict {
 		"if it offers them " + seeHostedServices
 	if !s.clustered() {
 		orGuard = "; alternatively, " + setGuard
-		alternative = "; alternatively, or on a hosted service, " + guardOrAccept
+		alternative = "; alternatively, or on a hosted service, accept that a restart ends held locks early, or " +
+			setGuard + " " + seeHostedPrimary
 	}
 	switch {
 	case s.rewriteUnfinished() && s.info["aof_last_bgrewrite_status"] == "err":
