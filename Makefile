@@ -82,8 +82,9 @@ test-all: counts ## Run every test, with the race detector and on every supporte
 suite-unit: counts
 	@$(call test_modules,$(PUBLISHED))
 
+# Without the race detector, the places of the tests that wait for a server's grace period can go to others.
 suite-integration: counts redis
-	@cd test && $(COUNTS) run test/integration $(GO_TEST) $(ON_SERVERS) ./integration
+	@cd test && $(COUNTS) run test/integration $(GO_TEST) $(ON_SERVERS) -parallel=20 ./integration
 
 # It runs alone, because each of its processes has its own session. Linux divides the processors
 # among sessions, so on a busy machine the servers of another suite would get very little.

@@ -21,7 +21,7 @@ func TestDoctor_HostedPrimary(t *testing.T) {
 			others := " " + b.nodes
 			options := promptReplicas
 			options.Durable = durable
-			primary := b.add(options)
+			primary := b.addYoung(options)
 			b.nodes = primary.URI()
 			b.doctor(0, counts{"replicas warning": 0})
 
@@ -46,7 +46,7 @@ func TestDoctor_ConfigDenied(t *testing.T) {
 	b := newBed(t, 0)
 	hosted := []string{`rename-command CONFIG ""`, "maxmemory 100mb", "maxmemory-policy volatile-lru"}
 	for _, durable := range []bool{false, true} {
-		b.nodes = b.add(servers.Options{Durable: durable, Config: hosted}).URI()
+		b.nodes = b.addYoung(servers.Options{Durable: durable, Config: hosted}).URI()
 		out := b.run("redlock doctor", 1)
 		b.requireFix(out, "eviction", "on a hosted service.*provider's settings")
 		b.requireFix(out, "persistence", `on a hosted service.*restart_guard.*"One hosted primary"`)
@@ -60,7 +60,7 @@ func TestDoctor_ConfigDenied(t *testing.T) {
 // If INFO does not count the replicas, doctor fails only if a lock does.
 func TestDoctor_UnreportedReplicas(t *testing.T) {
 	b := newBed(t, 0)
-	primary := b.add(promptReplicas)
+	primary := b.addYoung(promptReplicas)
 	replica := primary.StartReplica(t, primary.Port, promptReplicas)
 	b.nodes = withoutInfoField(t, primary, "connected_slaves") + "?replicas=1"
 	b.doctor(0, counts{"role ok": 1, "replicas warning": 0, "permissions ok": 1, "quorum ok": 1})
@@ -73,7 +73,7 @@ func TestDoctor_UnreportedReplicas(t *testing.T) {
 func TestDoctor_GuardUnsupported(t *testing.T) {
 	b := newBed(t, 0)
 	for _, field := range []string{"master_replid2", "run_id"} {
-		b.nodes = withoutInfoField(t, b.add(servers.Options{}), field)
+		b.nodes = withoutInfoField(t, b.addYoung(servers.Options{}), field)
 		b.doctor(0, counts{"permissions ok": 1})
 		b.writeGuarded()
 		out := b.run("redlock doctor --config guard.yaml", 1, "does not support restart_guard")

@@ -56,7 +56,7 @@ func (b *bed) requireFindings(out string, want counts) {
 func TestDoctor_Healthy(t *testing.T) {
 	b := newBed(t, 0)
 	ca := servers.NewCA(t)
-	s := b.add(servers.Options{Durable: true, Socket: true, TLS: &servers.TLS{CA: ca, Cert: ca.Server(t)}})
+	s := b.addYoung(servers.Options{Durable: true, Socket: true, TLS: &servers.TLS{CA: ca, Cert: ca.Server(t)}})
 	for _, b.nodes = range []string{s.URI() + "?ssl_ca_certs=" + ca.File(t), s.Socket} {
 		b.doctor(0, counts{"independence ok": 1, "eviction ok": 1, "persistence ok": 1, "permissions ok": 1, "quorum ok": 1})
 	}
@@ -66,8 +66,8 @@ func TestDoctor_Healthy(t *testing.T) {
 func TestDoctor_Faults(t *testing.T) {
 	b := newBed(t, 3)
 	b.servers[0].Kill(t)
-	b.add(servers.Options{Config: []string{"maxmemory 100mb", "maxmemory-policy volatile-lru"}})
-	b.add(servers.Options{Config: []string{fmt.Sprint("replicaof 127.0.0.1 ", b.servers[1].Port)}})
+	b.addYoung(servers.Options{Config: []string{"maxmemory 100mb", "maxmemory-policy volatile-lru"}})
+	b.addYoung(servers.Options{Config: []string{fmt.Sprint("replicaof 127.0.0.1 ", b.servers[1].Port)}})
 	b.doctor(1, counts{
 		"reachability failed": 1, "eviction failed": 1, "role failed": 1, "persistence warning": 4, "quorum ok": 1,
 	})
@@ -79,7 +79,7 @@ func TestDoctor_Faults(t *testing.T) {
 func TestDoctor_ExpiredCertificate(t *testing.T) {
 	b := newBed(t, 0)
 	ca := servers.NewCA(t)
-	b.add(servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Expired(t)}})
+	b.addYoung(servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Expired(t)}})
 	b.nodes += "?ssl_ca_certs=" + ca.File(t)
 	b.run("redlock doctor", 1, "certificate has expired", "fix: renew the server's certificate")
 	b.run("redlock run job -- true", 69, "certificate has expired")
@@ -88,7 +88,7 @@ func TestDoctor_ExpiredCertificate(t *testing.T) {
 // Two addresses of one server are not independent.
 func TestDoctor_Duplicate(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{Socket: true})
+	s := b.addYoung(servers.Options{Socket: true})
 	b.nodes += " " + s.Socket
 	b.doctor(1, counts{"independence failed": 2})
 }
@@ -96,7 +96,7 @@ func TestDoctor_Duplicate(t *testing.T) {
 // For an address that leads to several masters, the fix is to list them, and not to grant permissions.
 func TestDoctor_LoadBalancer(t *testing.T) {
 	b := newBed(t, 0)
-	masters := servers.StartN(t, servers.Installed, 2, servers.Options{})
+	masters := servers.StartN(t, servers.Installed, 2, servers.Options{Young: true})
 	// The wait for the second connection follows the round trip, so a distant address outlasts a pause of the machine.
 	balancer := proxy.StartRelay(t, masters[0].Addr, 100*time.Millisecond)
 	balancer.LeadTo(masters[0].Addr, masters[1].Addr)
@@ -109,7 +109,7 @@ func TestDoctor_LoadBalancer(t *testing.T) {
 // What a user may not see is unknown, and only what prevents locking is a failure.
 func TestDoctor_Permissions(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{Durable: true})
+	s := b.addYoung(servers.Options{Durable: true})
 	b.nodes = "redis://locker:" + password + "@" + s.Addr
 	b.doctor(1, counts{"reachability failed": 1})
 	cases := []struct {
@@ -143,7 +143,7 @@ func TestDoctor_Permissions(t *testing.T) {
 // A command that rename-command has disabled is named as such. If locks need it, doctor always fails.
 func TestDoctor_RenamedCommand(t *testing.T) {
 	b := newBed(t, 0)
-	for _, c := range []struct {
+	cases := []struct {
 		command, verdict string
 		status, runs     int
 	}{
@@ -153,8 +153,12 @@ func TestDoctor_RenamedCommand(t *testing.T) {
 		{"HSET", "warning", 0, 1},
 		{"SUBSCRIBE", "warning", 0, 1},
 		{"EVAL", "warning", 0, 1},
-	} {
-		b.nodes = b.add(servers.Options{Config: []string{"rename-command " + c.command + ` ""`}}).URI()
+	}
+	for _, c := range cases { // all at once, so that their grace periods overlap
+		b.addYoung(servers.Options{Config: []string{"rename-command " + c.command + ` ""`}})
+	}
+	for i, c := range cases {
+		b.nodes = b.servers[i].URI()
 		for range c.runs {
 			b.run("redlock doctor", c.status, fmt.Sprintf("%-7s  permissions", c.verdict), "fix: remove any rename-command")
 		}
@@ -164,7 +168,7 @@ func TestDoctor_RenamedCommand(t *testing.T) {
 // With an ACL that lacks the queue, doctor names a grant that is sufficient for the queue and for readers.
 func TestDoctor_QueueGrant(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{})
+	s := b.addYoung(servers.Options{})
 	b.nodes = "redis://locker:" + password + "@" + s.Addr
 	grant := func(rules string) {
 		require.NoError(t, s.Client.ACLSetUser(t.Context(), "locker", strings.Fields(rules)...).Err())
@@ -196,7 +200,7 @@ func TestDoctor_Guard(t *testing.T) {
 // Doctor logs in and selects the database as the library does.
 func TestDoctor_Login(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{})
+	s := b.addYoung(servers.Options{})
 	healthy := counts{"reachability ok": 1, "eviction ok": 1, "permissions ok": 1, "quorum ok": 1}
 	for _, user := range []string{"default@", "default:" + password + "@", ":" + password + "@"} {
 		b.nodes = "redis://" + user + s.Addr
@@ -302,7 +306,7 @@ func TestDoctor_Failover(t *testing.T) {
 // Doctor warns if a node relies on its append-only file, and "default" is known not to be allowed a lock's key.
 func TestDoctor_DefaultPermissions(t *testing.T) {
 	b := newBed(t, 0)
-	s := b.add(servers.Options{Durable: true, Users: []string{"locker on >" + password + " ~* &* +@all -config"}})
+	s := b.addYoung(servers.Options{Durable: true, Users: []string{"locker on >" + password + " ~* &* +@all -config"}})
 	b.nodes = "redis://locker:" + password + "@" + s.Addr
 	b.run("redlock doctor", 0, "warning  persistence", `fix: only while "default" is off`, "~* &* +@all", "restart_guard")
 
@@ -349,14 +353,15 @@ func TestDoctor_SpareReplica(t *testing.T) {
 // A replica that is still synchronizing is neither a required nor a spare one.
 func TestDoctor_SyncingReplica(t *testing.T) {
 	b := newBed(t, 0)
-	master := b.add(promptReplicas)
+	master := b.addYoung(promptReplicas)
 	b.nodes += "?replicas=1"
 	online := master.StartReplica(t, master.Port, promptReplicas)
 	// The next replica waits for a snapshot, which the master delays.
 	for setting, value := range map[string]string{"repl-diskless-sync": "yes", "repl-diskless-sync-delay": "3600"} {
 		require.NoError(t, master.Client.ConfigSet(t.Context(), setting, value).Err())
 	}
-	servers.Start(t, servers.Installed, servers.Options{Config: []string{fmt.Sprint("replicaof 127.0.0.1 ", master.Port)}})
+	servers.Start(t, servers.Installed,
+		servers.Options{Config: []string{fmt.Sprint("replicaof 127.0.0.1 ", master.Port)}, Young: true})
 	awaitInfo(t, master.Client, "connected_slaves:2 state=wait_bgsave")
 	b.doctor(0, counts{"role ok": 1, "replicas warning": 1})
 

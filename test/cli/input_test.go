@@ -205,7 +205,7 @@ func TestInput_YAML(t *testing.T) {
 // A list with quotes or brackets locks on all of its nodes.
 func TestInput_NodeList(t *testing.T) {
 	b := newBed(t, 0)
-	first, second := b.add(servers.Options{}), b.add(servers.Options{})
+	first, second := b.addYoung(servers.Options{}), b.addYoung(servers.Options{})
 	for _, format := range []string{`"redis://%s", "redis://%s"`, `[%s, %s]`, `['%s', '%s']`} {
 		b.nodes = fmt.Sprintf(format, first.Addr, second.Addr)
 		p := b.hold()
@@ -213,7 +213,7 @@ func TestInput_NodeList(t *testing.T) {
 		p.send("\n")
 		p.wait(7)
 	}
-	b.nodes = first.Addr + "," + second.Addr + "," + b.add(servers.Options{}).URI()
+	b.nodes = first.Addr + "," + second.Addr + "," + b.addYoung(servers.Options{}).URI()
 	b.run("redlock inspect --json job", 0, first.Addr, second.Addr, b.servers[2].Addr)
 	b.nodes = "[" + first.Addr + ", " + second.Addr
 	b.run("redlock run job -- true", 78, "write a list as")

@@ -104,6 +104,12 @@ func (b *bed) add(options servers.Options) *servers.Server {
 	return s
 }
 
+// addYoung is add without the wait for the server's grace period, for a command that may wait itself.
+func (b *bed) addYoung(options servers.Options) *servers.Server {
+	options.Young = true
+	return b.add(options)
+}
+
 func (b *bed) write(name, text string) {
 	b.Helper()
 	// A child that another test forks meanwhile would have the file open, so executing it could fail with ETXTBSY.

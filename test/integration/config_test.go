@@ -40,6 +40,7 @@ func TestConfig_UnusableServer(t *testing.T) {
 			"nodes[0]", "is a replica"},
 	} {
 		q := shared(t, 3)
+		c.options.Young = true
 		q.nodes[0] = redlock.Addr("127.0.0.1", servers.Start(t, servers.Default, c.options).Port)
 		c.change(&q.nodes[0])
 		wrong = append(wrong, q.nodes[0])

@@ -81,7 +81,7 @@ func TestFault_ErrorReplies(t *testing.T) {
 	for name, g := range replyFaults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			q := own(t, 3, servers.Options{Users: []string{"voter on >secret ~* &* +@all"}, Config: []string{
+			q := own(t, 3, servers.Options{Young: true, Users: []string{"voter on >secret ~* &* +@all"}, Config: []string{
 				"lua-time-limit 50", "save 3600 1000000",
 				"enable-debug-command yes", "rdbcompression no", "loading-process-events-interval-bytes 1024",
 			}})
@@ -89,6 +89,7 @@ func TestFault_ErrorReplies(t *testing.T) {
 				q.nodes[i].Username, q.nodes[i].Password = "voter", "secret"
 			}
 			m := q.manager(t, redlock.Config{})
+			require.NoError(t, m.Admit(t.Context()))
 			suffer := func(node int) (end func()) {
 				end = sync.OnceFunc(g.begin(t, q.servers[node]))
 				t.Cleanup(end) // before the manager closes, which waits for the keys
@@ -131,7 +132,7 @@ func TestFault_RejectionReported(t *testing.T) {
 			t.Run(fault+" by "+access, func(t *testing.T) {
 				t.Parallel()
 				q := own(t, 3, servers.Options{
-					Users: []string{"voter on >secret ~* &* +@all"}, Config: []string{"save 3600 1000000"},
+					Users: []string{"voter on >secret ~* &* +@all"}, Config: []string{"save 3600 1000000"}, Young: true,
 				})
 				for i, s := range q.servers {
 					q.nodes[i] = parse(t, "redis://voter:secret@"+s.Addr)
@@ -143,7 +144,7 @@ func TestFault_RejectionReported(t *testing.T) {
 				rejections := make(chan redlock.NodeEvent, 100)
 				m := q.open(t, redlock.Config{}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))),
 					redlock.WithHooks(redlock.Hooks{NodeRejected: func(e redlock.NodeEvent) { rejections <- e }}))
-				require.NoError(t, m.Ping(t.Context()))
+				require.NoError(t, m.Admit(t.Context()))
 				t.Cleanup(replyFaults[fault].begin(t, q.servers[1]))
 
 				require.NoError(t, cycle(t.Context(), m, newResource(t)))

@@ -42,7 +42,7 @@ func guardACL(t *testing.T, kind servers.Kind) string {
 func withGuardACL(t *testing.T, n int, test func(t *testing.T, q *quorum)) {
 	t.Helper()
 	onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
-		q := newQuorum(t, servers.StartN(t, kind, n, servers.Options{Users: []string{guardACL(t, kind)}}))
+		q := newQuorum(t, servers.StartN(t, kind, n, servers.Options{Users: []string{guardACL(t, kind)}, Young: true}))
 		for i := range q.nodes {
 			q.nodes[i].Username = "locker"
 			q.nodes[i].Password = "secret"
@@ -150,7 +150,7 @@ func TestGuard_ShortLivedProcesses(t *testing.T) {
 // A master is not quarantined when its first replica connects, which changes its replication ID.
 func TestGuard_FirstReplica(t *testing.T) {
 	t.Parallel()
-	q := own(t, 1, servers.Options{Config: []string{"repl-diskless-sync-delay 0"}})
+	q := own(t, 1, servers.Options{Young: true, Config: []string{"repl-diskless-sync-delay 0"}})
 	m := q.open(t, redlock.Config{RestartGuard: time.Hour})
 	servers.Admit(t, m)
 	q.servers[0].StartReplica(t, q.servers[0].Port, servers.Options{})
@@ -169,7 +169,8 @@ func TestGuard_FreedBacklog(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			onEachKind(t, servers.All(), func(t *testing.T, kind servers.Kind) {
-				pair := servers.StartN(t, kind, 2, servers.Options{Durable: true, Config: []string{"repl-diskless-sync no"}})
+				pair := servers.StartN(t, kind, 2,
+					servers.Options{Durable: true, Config: []string{"repl-diskless-sync no"}, Young: true})
 				s, other := pair[0], pair[1]
 				s.CopyFrom(t, other)
 				cfg := patient(guarded("a", time.Hour))
@@ -228,7 +229,7 @@ func TestGuard_WritesRefused(t *testing.T) {
 			for _, access := range []string{"URI", "client"} {
 				t.Run(code+" by "+access, func(t *testing.T) {
 					t.Parallel()
-					pair := servers.StartN(t, kind, 2, servers.Options{Config: []string{"repl-diskless-sync no"}})
+					pair := servers.StartN(t, kind, 2, servers.Options{Config: []string{"repl-diskless-sync no"}, Young: true})
 					old, promoted := pair[0], pair[1]
 					cfg := guarded("a", time.Second)
 					servers.Admit(t, newQuorum(t, pair[:1]).open(t, cfg))

@@ -18,7 +18,7 @@ func TestQuickstart_Nodes(t *testing.T) {
 func runQuickstart(t *testing.T, goFlags ...string) {
 	t.Helper()
 	const password = "quickstart-password"
-	running := servers.StartN(t, servers.Default, 3, servers.Options{Password: password})
+	running := servers.StartN(t, servers.Default, 3, servers.Options{Young: true, Password: password})
 	var uris []string
 	for _, s := range running {
 		uris = append(uris, s.URI())

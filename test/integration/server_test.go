@@ -43,7 +43,7 @@ func TestServer_Twemproxy(t *testing.T) {
 // Ping fails for a user who may not run scripts, and so could never release a lock.
 func TestServer_NoScripts(t *testing.T) {
 	t.Parallel()
-	s := servers.Start(t, servers.Default, servers.Options{Users: []string{
+	s := servers.Start(t, servers.Default, servers.Options{Young: true, Users: []string{
 		"noscripting on >secret ~* &* +@all -@scripting",
 		"loadonly on >secret ~* &* +@all -eval -evalsha",
 	}})
@@ -73,7 +73,7 @@ func TestServer_EvictionPolicy(t *testing.T) {
 }
 
 func evicting(policy string) servers.Options {
-	return servers.Options{Config: []string{"maxmemory 100mb", "maxmemory-policy " + policy}}
+	return servers.Options{Config: []string{"maxmemory 100mb", "maxmemory-policy " + policy}, Young: true}
 }
 
 func wantWarnings(t *testing.T, node redlock.Node, phrase string, want int) {
@@ -81,6 +81,7 @@ func wantWarnings(t *testing.T, node redlock.Node, phrase string, want int) {
 	var log strings.Builder
 	logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	m := openConfig(t, patient(redlock.Config{Nodes: []redlock.Node{node}}), redlock.WithLogger(logger))
+	require.NoError(t, m.Admit(t.Context()))
 	for _, tag := range shardTags {
 		require.NoError(t, cycle(t.Context(), m, tag))
 	}

@@ -154,17 +154,20 @@ func TestTLS_BadCertificate(t *testing.T) {
 		"x509: certificate has expired":        {ended.Server(t), ended, "nodes[0].tls"},
 		"valid for 192.0.2.1":                  {ca.WrongName(t), ca, "nodes[0].tls_server_name"},
 	} {
-		q := own(t, 3, servers.Options{TLS: &servers.TLS{CA: ca, Cert: bad.cert}})
-		trusted := "&ssl_ca_certs=" + url.QueryEscape(bad.trust.File(t))
-		if verifying := q.uris("rediss", "ssl_cert_reqs=optional"+trusted); bad.field == "" {
-			q.wantHint(t, verifying, words)
-		} else {
-			q.wantRefused(t, verifying, bad.field, words)
-		}
-		q.wantLocks(t, q.uris("rediss", "ssl_cert_reqs=CERT_NONE"+trusted), 0)
-		if bad.field == "nodes[0].tls_server_name" {
-			q.wantLocks(t, q.uris("rediss", "tls_server_name=192.0.2.1"+trusted), 0)
-		}
+		t.Run(words, func(t *testing.T) {
+			t.Parallel()
+			q := own(t, 3, servers.Options{TLS: &servers.TLS{CA: ca, Cert: bad.cert}})
+			trusted := "&ssl_ca_certs=" + url.QueryEscape(bad.trust.File(t))
+			if verifying := q.uris("rediss", "ssl_cert_reqs=optional"+trusted); bad.field == "" {
+				q.wantHint(t, verifying, words)
+			} else {
+				q.wantRefused(t, verifying, bad.field, words)
+			}
+			q.wantLocks(t, q.uris("rediss", "ssl_cert_reqs=CERT_NONE"+trusted), 0)
+			if bad.field == "nodes[0].tls_server_name" {
+				q.wantLocks(t, q.uris("rediss", "tls_server_name=192.0.2.1"+trusted), 0)
+			}
+		})
 	}
 	q := shared(t, 3)
 	q.wantHint(t, q.uris("rediss", "timeout=0.5"), "not use TLS")
@@ -174,7 +177,8 @@ func TestTLS_BadCertificate(t *testing.T) {
 func TestTLS_TwoHints(t *testing.T) {
 	t.Parallel()
 	ca := servers.NewCA(t)
-	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.WrongName(t)}})
+	s := servers.Start(t, servers.Default,
+		servers.Options{Young: true, TLS: &servers.TLS{CA: ca, Cert: ca.WrongName(t)}})
 	values := strings.NewReplacer("NAME", "192.0.2.1", "FILE", ca.File(t))
 	options := url.Values{"ssl_ca_certs": {servers.NewCA(t).File(t)}} // the system's verifier has other errors on macOS
 	ping := func() error { return open(t, parse(t, s.URI()+"?"+options.Encode())).Ping(t.Context()) }
@@ -193,7 +197,7 @@ func TestTLS_TwoHints(t *testing.T) {
 func TestTLS_ClientHints(t *testing.T) {
 	t.Parallel()
 	ca := servers.NewCA(t)
-	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Server(t)}})
+	s := servers.Start(t, servers.Default, servers.Options{Young: true, TLS: &servers.TLS{CA: ca, Cert: ca.Server(t)}})
 	ping := func(config *tls.Config) error {
 		client := redis.NewClient(&redis.Options{Addr: s.Addr, TLSConfig: config, MaxRetries: -1, DialerRetries: 1})
 		return open(t, borrow(t, client)).Ping(t.Context())
@@ -217,7 +221,7 @@ func TestTLS_ClientHints(t *testing.T) {
 func TestTLS_ExpiredCertificate(t *testing.T) {
 	t.Parallel()
 	ca := servers.NewCA(t)
-	s := servers.Start(t, servers.Default, servers.Options{TLS: &servers.TLS{CA: ca, Cert: ca.Expired(t)}})
+	s := servers.Start(t, servers.Default, servers.Options{Young: true, TLS: &servers.TLS{CA: ca, Cert: ca.Expired(t)}})
 	trusted := "?ssl_ca_certs=" + url.QueryEscape(ca.File(t))
 	cluster := parse(t, "rediss+cluster://"+s.Addr+trusted)
 	sentinel := parse(t, "rediss+sentinel://"+s.Addr+"/locks"+trusted)
@@ -267,7 +271,7 @@ func TestTLS_ExpiredAuthority(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cert := c.issuer.Server(t)
 			cert.Cert = append(cert.Cert, c.sent...)
-			q := own(t, 1, servers.Options{TLS: &servers.TLS{CA: root, Cert: cert}})
+			q := own(t, 1, servers.Options{TLS: &servers.TLS{CA: root, Cert: cert}, Young: true})
 			file := servers.CA{PEM: c.trusted}
 			uris := q.uris("rediss", "ssl_ca_certs="+url.QueryEscape(file.File(t)))
 			if c.outage {
