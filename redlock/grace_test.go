@@ -293,7 +293,8 @@ func TestGrace_Contention(t *testing.T) {
 		return took
 	}
 	// The backoff is random. A pause in one round of five would double the time.
-	require.Between(t, "the time with a young node", measure((*fakeredis.Node).Start), 0, 2*measure((*fakeredis.Node).Kill))
+	young, down := measure((*fakeredis.Node).Start), measure((*fakeredis.Node).Kill)
+	require.Between(t, "the time with a young node", young, 0, 2*down)
 }
 
 // Admit ends the period for its manager, but neither for another one, nor for a later server.

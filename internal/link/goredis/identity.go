@@ -63,7 +63,7 @@ func (c *pipelinedCommand) distrust(checkErr error) {
 }
 
 // heartbeat ends the session if the pool now leads to another server. It asks at the tick that comes a second after
-// the last INFO, but only if the owner needs to know, or if there are subscriptions, which would stay on the old server.
+// the last INFO, but only if the owner needs to know, or for subscriptions, which would stay on the old server.
 func (t *Transport) heartbeat(s *session, subscribed bool) {
 	due := s.server.Identifiable() && !s.identifiedWithin(heartbeatInterval-link.Tick/2)
 	if !due || !subscribed && (t.cfg.Watchful == nil || !t.cfg.Watchful()) {

@@ -187,18 +187,12 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 
 	_, viaMember := via.(*redis.Client)
 	viaCluster := !viaMember && t.route.Load().single == nil
-	var replicaErr, checkErr error
+	var replicaErr error
 	if wait != nil {
 		reply, err := replyOf(wait, execErr)
 		replicaErr = cmp.Or(link.Sanitize(err), t.cfg.WaitError(&reply))
 	}
-	for _, check := range checks {
-		reply, err := replyOf(check, execErr)
-		checkErr = cmp.Or(checkErr, link.Sanitize(err), pl.session.server.CheckUnchanged(&reply))
-	}
-	if pl.identify && checkErr == nil {
-		pl.session.noteIdentified(pl.startedAt)
-	}
+	checkErr := pl.verify(checks, execErr)
 	for i, cmd := range sent {
 		c := &commands[i]
 		switch reply, err := replyOf(cmd.Cmd, execErr); {
@@ -218,6 +212,20 @@ func (t *Transport) tryRoundTrip(pl *pipeline, via redis.Cmdable, commands []pip
 		}
 	}
 	return false
+}
+
+// verify returns an error unless the replies to the checks of pl show the accepted server.
+func (pl *pipeline) verify(checks []*redis.Cmd, execErr error) error {
+	for _, check := range checks {
+		reply, err := replyOf(check, execErr)
+		if err := cmp.Or(link.Sanitize(err), pl.session.server.CheckUnchanged(&reply)); err != nil {
+			return err
+		}
+	}
+	if pl.identify {
+		pl.session.noteIdentified(pl.startedAt)
+	}
+	return nil
 }
 
 // turnedAway reports whether the client did not send a command because its pool is full or its Limiter

@@ -52,7 +52,8 @@ func (n *Node) answer(s *session, peer *server.Peer, name string, args []string)
 func (n *Node) info(args []string) string {
 	server := fmt.Sprintf("# Server\r\nredis_version:%s\r\nredis_mode:%s\r\nrun_id:%s\r\n", version, n.mode, n.runID)
 	now := n.clock.now()
-	server += fmt.Sprintf("server_time_usec:%d\r\nuptime_in_seconds:%d\r\n", now.UnixMicro(), now.Unix()-n.startedAt.Unix())
+	uptime := now.Unix() - n.startedAt.Unix()
+	server += fmt.Sprintf("server_time_usec:%d\r\nuptime_in_seconds:%d\r\n", now.UnixMicro(), uptime)
 	replication := fmt.Sprintf("# Replication\r\nrole:%s\r\nmaster_replid2:%s\r\n", n.role, n.replID)
 	if len(args) == 0 {
 		return server + "\r\n" + replication
