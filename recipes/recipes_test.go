@@ -182,3 +182,32 @@ func TestRetention_MissingUnit(t *testing.T) {
 		wantStart(t, false)(retained.Run(ctx, fail))
 	})
 }
+
+// Close cancels a function at once, but no other process can enter until that function has returned.
+func TestRecipes_Close(t *testing.T) {
+	simulateEach(t, map[string]recipe{
+		"Do": inDo, "token": withToken, "Job": forKey, "Once": onceAnHour, "Election": asLeader, "DoAll": inGroup,
+		"Semaphore": withPermit,
+	}, func(t *testing.T, n *network, run recipe) {
+		const stopping = time.Second
+		m, rival := n.manager(), n.manager()
+		started := make(chan *redlock.Lock)
+		var canceledAt time.Time
+		done := background(func() error {
+			return run(t.Context(), m, func(ctx context.Context, lock *redlock.Lock) error {
+				started <- lock
+				<-ctx.Done()
+				canceledAt = time.Now()
+				faketime.Sleep(stopping)
+				return errJob
+			})
+		})
+		resource, start := (<-started).Resource(), time.Now()
+		closed := background(func() error { return m.Close(t.Context()) })
+		require.NoError(t, errOf(rival.Lock(t.Context(), resource)))
+		require.Between(t, "the rival's wait", time.Since(start), stopping, stopping+50*roundTrip)
+		require.NoError(t, <-closed)
+		require.ErrorIs(t, <-done, errJob)
+		require.Equal(t, "the delay of the cancellation", canceledAt.Sub(start), 0)
+	})
+}

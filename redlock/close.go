@@ -28,11 +28,13 @@ var errAbandoned = errors.New("keys with a caller-chosen token cannot be release
 // Close releases all held locks, waits for the nodes to confirm all pending releases, closes the
 // manager's connections and waits for its goroutines. It does not close clients passed to [Client].
 //
-// Close does not wait for the work that the locks protect, such as the function of [Manager.Do]. To
-// shut down, cancel that work, wait for it, and then call Close.
+// If the function of [Manager.Do] or of a recipe is running, Close cancels its context at once, and releases its
+// lock when it has returned. Close inside such a function therefore waits for itself. If the function outlasts the
+// wait of Close or the lock's expiry, the key stays, and the error names the resource. Close does not know of other
+// work, such as that under [Manager.Lock], so wait for that first.
 //
-// Close waits for the nodes until ctx is done, for 1.2s if ctx has no deadline, or for 250ms if ctx is
-// done already. Then it waits up to 0.8s for goroutines, but not for a request that is blocked in a
+// Close waits for those functions and the nodes until ctx is done, for 1.2s if ctx has no deadline, or for 250ms if
+// ctx is done already. Then it waits up to 0.8s for goroutines, but not for a request that is blocked in a
 // client passed to [Client]. Its error names the nodes that may still have keys, which expire with
 // their TTL, or reports that a hook or other function of the caller has not returned.
 //
@@ -52,20 +54,26 @@ func (m *Manager) Close(ctx context.Context) error {
 	defer cancel()
 	m.cancel()
 	m.finalizer.stop()
-	m.releaseAll(ctx, locks)
+	ending := m.endAll(ctx, locks)
+	m.releaseAll(ctx, ending.ready)
+	keptErr := ending.err(cmp.Or(alreadyDone, ctx.Err(), ErrExpired))
 	callsReturned := returnsInTime(ctx, m.calls.Drain)
 	unconfirmed := m.drainNodes(ctx)
 	tasksReturned := returnsInTime(ctx, m.disconnect)
 	m.scheduler.stop()
+	var err error
 	switch {
 	case len(unconfirmed) > 0:
 		cause := cmp.Or(alreadyDone, ctx.Err(), errAbandoned)
-		return fmt.Errorf("redlock: close: %w; keys are unconfirmed on %s", cause, strings.Join(unconfirmed, ", "))
+		err = fmt.Errorf("redlock: close: %w; keys are unconfirmed on %s", cause, strings.Join(unconfirmed, ", "))
 	case !callsReturned || !tasksReturned:
 		cause := cmp.Or(alreadyDone, ctx.Err())
-		return fmt.Errorf("redlock: close: %w; a client or function of the caller has not returned", cause)
+		err = fmt.Errorf("redlock: close: %w; a client or function of the caller has not returned", cause)
 	}
-	return nil
+	if keptErr != nil {
+		return errors.Join(keptErr, err)
+	}
+	return err
 }
 
 // closeContext returns the context that bounds Close. A deferred Close often gets a context that is
@@ -85,32 +93,37 @@ func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	}
 }
 
-// releaseAll releases the valid locks, in chunks that fit into the nodes' queues.
-func (m *Manager) releaseAll(ctx context.Context, locks []*Lock) {
+// releaseAll releases ended locks as they arrive, in chunks that fit into the nodes' queues.
+func (m *Manager) releaseAll(ctx context.Context, locks <-chan *Lock) {
 	var permanent []*chosenToken
-	defer func() { releasePermanent(ctx, permanent) }()
 	sent := 0
-	for _, l := range locks {
-		if !l.Valid() || !m.end(l, ErrReleased, m.tasks.Go) {
-			continue
-		}
+	for l := range locks {
 		m.queueHook(m.hooks.Released, l, nil)
-		op := node.Release(l.record)
 		if l.chosen != nil && l.record.NoExpiry {
 			permanent = append(permanent, l.chosen)
-			continue
+		} else {
+			sent++
+			m.releaseAtClose(ctx, l, sent)
 		}
-		if l.chosen != nil {
-			op = l.chosen.timely(op)
+		if len(locks) == 0 { // the next one may take long
+			releasePermanent(ctx, permanent)
+			permanent = nil
 		}
-		r := m.sendRelease(l, op)
-		sent++
-		if sent%closeChunk == 0 {
-			select {
-			case <-r.Reached(vote.Tally.Complete):
-			case <-time.After(m.cfg.timeouts(l.lease.ttl).Straggler):
-			case <-ctx.Done():
-			}
+	}
+}
+
+// releaseAtClose sends the nth release of Close, and waits for it if it ends a chunk.
+func (m *Manager) releaseAtClose(ctx context.Context, l *Lock, n int) {
+	op := node.Release(l.record)
+	if l.chosen != nil {
+		op = l.chosen.timely(op)
+	}
+	r := m.sendRelease(l, op)
+	if n%closeChunk == 0 {
+		select {
+		case <-r.Reached(vote.Tally.Complete):
+		case <-time.After(m.cfg.timeouts(l.lease.ttl).Straggler):
+		case <-ctx.Done():
 		}
 	}
 }

@@ -1,0 +1,114 @@
+package redlock_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// startWork calls Do with a function that ignores its context, and returns when release is called or the test ends.
+func (r *rig) startWork(resource string, opts ...redlock.LockOption) (release func()) {
+	ctx, release := context.WithCancel(r.t.Context())
+	go func() {
+		_ = r.Do(context.Background(), resource, func(context.Context, *redlock.Lock) error {
+			<-ctx.Done()
+			return nil
+		}, opts...)
+	}()
+	return release
+}
+
+// Close leaves the key of a function that does not return, names it, and waits no longer than for the nodes or than
+// the lock lasts. It releases the other locks at once.
+func TestClose_FunctionRunsOn(t *testing.T) {
+	t.Parallel()
+	type row struct {
+		opts           []redlock.LockOption
+		deadline, wait time.Duration
+		fate           string
+	}
+	forEachCase(t, 3, redlock.Config{}, map[string]row{
+		"default":         {nil, 0, 1200 * time.Millisecond, "left to expire"},
+		"done already":    {nil, -1, 250 * time.Millisecond, "left to expire"},
+		"long deadline":   {nil, time.Hour, 9898 * time.Millisecond, "left to expire"},
+		"reader":          {[]redlock.LockOption{redlock.WithShared()}, 0, 1200 * time.Millisecond, "left to expire"},
+		"no expiry":       {[]redlock.LockOption{redlock.WithNoExpiry()}, time.Minute, time.Minute, "ForceUnlock"},
+		"permanent token": {permanentJob, 0, 1200 * time.Millisecond, "ForceUnlock"},
+	}, func(t *testing.T, r *rig, row row) {
+		r.mustLock(r.Manager, "idle", permanentJob...)
+		r.startWork("a", row.opts...)
+		synctest.Wait()
+		ctx := t.Context()
+		if row.deadline != 0 {
+			ctx = withTimeout(t, row.deadline)
+		}
+		start, closed := time.Now(), make(chan error)
+		go func() { closed <- r.Close(ctx) }()
+		synctest.Wait()
+		r.requireKeys("idle", 0)
+		require.ErrorContains(t, <-closed, `["a"]`, row.fate)
+		require.Equal(t, "the time of Close", time.Since(start), row.wait)
+		r.requireKeys("a", 3)
+	})
+}
+
+// Each lock is released when its own function has returned, and is reported once.
+func TestClose_ManyFunctions(t *testing.T) {
+	t.Parallel()
+	var released, kept int
+	hooks := redlock.WithHooks(redlock.Hooks{Released: func(e redlock.LockEvent) {
+		if e.Err == nil {
+			released++
+		} else {
+			kept++
+		}
+	}})
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		const prompt, stuck = 1500, 12
+		time.AfterFunc(time.Second, r.startWork("permanent", permanentJob...))
+		for i := range prompt {
+			time.AfterFunc(time.Second, r.startWork(fmt.Sprint("prompt", i)))
+		}
+		for i := range stuck {
+			r.startWork(fmt.Sprint("stuck", i))
+		}
+		synctest.Wait()
+		closed := make(chan error)
+		go func() { closed <- r.Close(t.Context()) }()
+		faketime.Advance(999 * time.Millisecond)
+		require.Equal(t, "keys while all run", len(r.nodes[0].Keys()), 1+prompt+stuck)
+		faketime.Advance(100 * time.Millisecond)
+		require.Equal(t, "keys afterwards", len(r.nodes[0].Keys()), stuck)
+		require.ErrorContains(t, <-closed, `"stuck0"`, "and 2 more")
+		require.Equal(t, "released", released, 1+prompt)
+		require.Equal(t, "kept", kept, stuck)
+	}, hooks)
+}
+
+// Close inside the function waits for itself, but not forever.
+func TestClose_InsideFunction(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return r.Close(t.Context()) })
+		require.ErrorContains(t, err, `still running under ["a"]`)
+		r.requireKeys("a", 1)
+	})
+}
+
+// Close does not cut short the margin that a function has after WithMaxHold.
+func TestClose_FunctionInMargin(t *testing.T) {
+	t.Parallel()
+	bubble(t, 3, redlock.Config{Margin: 2 * time.Second}, func(t *testing.T, r *rig) {
+		r.startWork("a", redlock.WithMaxHold(time.Second))
+		faketime.Advance(1500 * time.Millisecond)
+		require.Equal(t, "valid locks", len(r.Held()), 0)
+		require.NoError(t, r.Close(t.Context()))
+		r.requireKeys("a", 3)
+	})
+}
