@@ -103,12 +103,14 @@ const maxParallelForce = 32 // resources that ForceUnlockAll releases at a time
 // ForceUnlockAll calls [Manager.ForceUnlock] for every resource whose name starts with prefix, and
 // returns how many it removed from at least one node. It finds them with SCAN.
 //
-// It cannot tell locks from other data: it deletes every string of fewer than 1024 bytes whose key
-// starts with [Config.KeyPrefix] followed by prefix. If both are empty, it returns a *[ConfigError].
+// With a [Config.KeyPrefix], it deletes every string of fewer than 1024 bytes whose key starts with that prefix
+// followed by prefix. Without one, prefix must not be empty, and it deletes only the locks whose token this library
+// has generated. If it leaves other such strings, it returns a *[ConfigError] that counts them. They may be the
+// application's data, or locks from [WithToken] or from another library.
+//
+// It never deletes the mark of a scheduled run. To repeat a run, pass the name of its mark to ForceUnlock.
 //
 // The error names every node that failed, and matches [ErrNoQuorum] if the others are no majority.
-//
-// ForceUnlockAll also deletes the marks of the jobs under that prefix, so their finished runs can run again.
 func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error) {
 	const op = "force unlock all"
 	if err := m.begin(); err != nil {
@@ -118,7 +120,7 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	prefix = strings.Clone(prefix) // for the error, and for scans that outlive the call
 	keyPrefix := m.cfg.KeyPrefix + prefix
 	var check validator
-	check.that(keyPrefix != "", "prefix", "must not be empty without a key_prefix, since that would delete all strings")
+	check.that(keyPrefix != "", "prefix", "must not be empty without a key_prefix")
 	check.that(len(prefix) <= maxResource, "prefix", "expected %d bytes at most, got %d", maxResource, len(prefix))
 	check.add(checkNotReserved("prefix", keyPrefix))
 	if err := cmp.Or(check.err, ctx.Err()); err != nil {
@@ -128,10 +130,14 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	defer cancel()
 
 	failures := m.quorum.NewFailureSet()
-	removed := m.deleteAll(ctx, m.scan(ctx, keyPrefix, failures), failures)
+	removed, spared := m.deleteAll(ctx, m.scan(ctx, keyPrefix, failures), failures)
 	err := cmp.Or(m.nodeErrors(failures.Votes).ErrorOrNil(), ctx.Err())
 	if !failures.Votes.Tally().Won() {
 		err = m.quorumError(ctx, op, prefix, ErrNoQuorum, failures.Votes)
+	}
+	if err == nil && spared > 0 {
+		err = configErrorf("key_prefix", "none is set, so strings that may be the application's data were left: %d; "+
+			"if all under %q are locks, use a manager with that key_prefix", spared, prefix)
 	}
 	return removed, m.wrapError(ctx, op, prefix, err)
 }
@@ -167,9 +173,10 @@ func (m *Manager) scan(ctx context.Context, prefix string, failures *vote.Failur
 	return slices.Compact(keys)
 }
 
-// deleteAll force-unlocks keys, and returns how many it removed from at least one node.
-func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.FailureSet) int {
-	var removed atomic.Int64
+// deleteAll force-unlocks keys, except marks. It returns how many it removed from at least one node, and how many
+// it spared because they may be the application's data.
+func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.FailureSet) (removed, spared int) {
+	var removals, skips atomic.Int64
 	var deletes errgroup.Group
 	deletes.SetLimit(maxParallelForce)
 	for _, key := range keys {
@@ -180,8 +187,12 @@ func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.F
 			ofKey := m.quorum.NewFailureSet()
 			found := m.read(ctx, key)
 			ofKey.AddAll(found)
-			if m.deleteTokens(ctx, key, found, ofKey) {
-				removed.Add(1)
+			switch {
+			case holdsMark(m.cfg.resource(key), found):
+			case m.cfg.KeyPrefix == "" && slices.ContainsFunc(found, mayBeData):
+				skips.Add(1)
+			case m.deleteTokens(ctx, key, found, ofKey):
+				removals.Add(1)
 			}
 			if ctx.Err() == nil { // else the nodes are not to blame
 				failures.AddAll(ofKey.Votes)
@@ -190,5 +201,8 @@ func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.F
 		})
 	}
 	_ = deletes.Wait()
-	return int(removed.Load())
+	return int(removals.Load()), int(skips.Load())
 }
+
+// mayBeData reports whether a read has found a value that could be deleted, and that this library has not generated.
+func mayBeData(r *node.Result) bool { return r.Exists && r.Unreadable == nil && !node.IsOurs(r.Token) }

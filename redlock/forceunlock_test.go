@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -122,17 +123,17 @@ func TestForceUnlock_OwnLock(t *testing.T) {
 // ForceUnlockAll takes its prefix literally, and deletes only keys that may be locks.
 func TestForceUnlockAll_Prefix(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+	onBothTransportsWith(t, 3, redlock.Config{KeyPrefix: "lock:"}, func(t *testing.T, r *rig) {
 		for _, prefix := range []string{"job:", "a*", "a?", "a[b]", `a\`, "[^a]", "*", "ü*", "a\n*"} {
 			for _, node := range r.nodes {
 				node.FlushAll()
 				for _, key := range []string{"ab", "a", "b", "axb", "jobs", prefix + "0", prefix + "1"} {
-					node.Set(key, "somebody's", 0)
+					node.Set("lock:"+key, "somebody's", 0)
 				}
-				node.Set(prefix+"long", strings.Repeat("x", 2000), 0)
-				node.Do("RPUSH", prefix+"list", "no", "lock")
+				node.Set("lock:"+prefix+"long", strings.Repeat("x", 2000), 0)
+				node.Do("RPUSH", "lock:"+prefix+"list", "no", "lock")
 			}
-			r.nodes[1].Set(prefix+"on one node alone", "somebody's", 0)
+			r.nodes[1].Set("lock:"+prefix+"on one node alone", "somebody's", 0)
 			ours := r.mustLock(r.Manager, prefix+"ours")
 			n, err := r.ForceUnlockAll(t.Context(), prefix)
 			require.NoError(t, err)
@@ -141,6 +142,28 @@ func TestForceUnlockAll_Prefix(t *testing.T) {
 			if n := len(r.nodes[1].Keys()); n != 7 {
 				t.Errorf("prefix %q: the remaining keys are %q, want 7", prefix, r.nodes[1].Keys())
 			}
+		}
+	})
+}
+
+// Without a key prefix, ForceUnlockAll deletes only this library's locks, and counts the strings that it leaves.
+func TestForceUnlockAll_NoKeyPrefix(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		each(r.nodes, func(node *fakeredis.Node) {
+			node.Set("account:balance", "100", 0)
+			node.Set("account:session", "", time.Hour)
+			node.Set("account:long", strings.Repeat("x", 2000), 0)
+		})
+		r.nodes[1].Set("account:name", "on one node alone", 0)
+		other := r.newManager(redlock.Config{})
+		r.mustLock(other, "account:1", redlock.WithFence())
+		r.mustLock(other, "account:2", redlock.WithShared())
+		n, err := r.ForceUnlockAll(t.Context(), "account:")
+		require.Equal(t, "ForceUnlockAll", n, 2)
+		requirelock.ConfigError(t, err, "key_prefix", "left: 3")
+		for key, want := range map[string]int{"balance": 3, "session": 3, "long": 3, "name": 1, "1": 0, "2": 0} {
+			r.requireKeys("account:"+key, want)
 		}
 	})
 }

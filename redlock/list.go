@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/internal/vote"
 )
@@ -22,6 +23,9 @@ import (
 // A Listing is the result of [Manager.List]. It contains no token and no other value of a key.
 type Listing struct {
 	Locks []ListedLock // sorted by Resource
+
+	// Marks only record that a scheduled run has started, for package recipes or gocronredlock. They are sorted too.
+	Marks []ListedLock `json:",omitempty"`
 
 	// Skipped is about how many other strings have the prefix. They are the application's data, or locks
 	// that only [Manager.ListAll] reports.
@@ -64,6 +68,7 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 
 // List reports the locks whose name starts with prefix, which is literal and may be empty. It scans all
 // keys, so it is meant for operators rather than for each request. A lock that is acquired meanwhile may be missing.
+// The marks of scheduled runs are in [Listing.Marks].
 //
 // List avoids showing the application's data, so it may only count a lock from [WithToken] or from another
 // library in [Listing.Skipped]; [Manager.ListAll] reports those too. A string of the
@@ -119,7 +124,8 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 	l.failures = m.quorum.NewFailureSet()
 	l.silent = make([]atomic.Bool, len(m.quorum.Nodes))
 	found := l.find(ctx)
-	listing := Listing{Locks: l.describeAll(ctx, found.Keys), Skipped: found.Skipped}
+	listing := l.describeAll(ctx, found.Keys)
+	listing.Skipped = found.Skipped
 	if err := cmp.Or(ctx.Err(), m.ctx.Err()); err != nil {
 		return Listing{}, m.wrapError(ctx, op, l.prefix, err)
 	}
@@ -170,9 +176,10 @@ func (l *lister) find(ctx context.Context) node.Candidates {
 }
 
 // describeAll reads the candidates again, because the scans have reached each of them at different times.
-func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []ListedLock {
+func (l *lister) describeAll(ctx context.Context, queued map[string]bool) (listing Listing) {
 	keys := slices.Sorted(maps.Keys(queued))
 	locks := make([]ListedLock, len(keys))
+	isMark := make([]bool, len(keys))
 	var reads errgroup.Group
 	reads.SetLimit(maxParallelList)
 	for i, key := range keys {
@@ -184,7 +191,9 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []List
 			continue
 		}
 		reads.Go(func() error {
-			locks[i] = l.describe(resource, l.read(ctx, key))
+			found := l.read(ctx, key)
+			locks[i] = l.describe(resource, found)
+			isMark[i] = holdsMark(resource, found)
 			if queued[key] {
 				locks[i].Waiters, locks[i].Waiting = l.m.listOwners(ctx, node.Waiters(key))
 			}
@@ -195,7 +204,21 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) []List
 		})
 	}
 	_ = reads.Wait()
-	return slices.DeleteFunc(locks, func(lock ListedLock) bool { return lock.Nodes == 0 && lock.Waiting == 0 })
+	for i, lock := range locks {
+		switch {
+		case lock.Nodes == 0 && lock.Waiting == 0:
+		case isMark[i]:
+			listing.Marks = append(listing.Marks, lock)
+		default:
+			listing.Locks = append(listing.Locks, lock)
+		}
+	}
+	return listing
+}
+
+// holdsMark reports whether a read of resource has found the mark of a scheduled run on any node.
+func holdsMark(resource string, found vote.Votes) bool {
+	return slices.ContainsFunc(found, func(r *node.Result) bool { return r.Exists && jobmark.Is(resource, r.Token) })
 }
 
 // read returns each node's view of key.

@@ -2,17 +2,14 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -32,9 +29,6 @@ func newListCommand(source *configSource) *cobra.Command {
 				list = m.ListAll
 			}
 			listing, err := list(cmd.Context(), cmp.Or(args...))
-			if *marks && listing.Skipped > 0 {
-				err = cmp.Or(err, addGocronMarks(cmd.Context(), m, cmp.Or(args...), &listing))
-			}
 			if err != nil && len(listing.Failed) == 0 {
 				return managerError(err)
 			}
@@ -51,24 +45,6 @@ func newListCommand(source *configSource) *cobra.Command {
 		})
 	}
 	return cmd
-}
-
-const gocronMarkPrefix = "gocron:started:"
-
-// addGocronMarks adds the marks of gocronredlock, which List may skip because their tokens are caller-chosen.
-func addGocronMarks(ctx context.Context, m *redlock.Manager, prefix string, l *redlock.Listing) error {
-	if !strings.HasPrefix(gocronMarkPrefix, prefix) && !strings.HasPrefix(prefix, gocronMarkPrefix) {
-		return nil
-	}
-	marks, err := m.ListAll(ctx, max(prefix, gocronMarkPrefix)) // the longer one
-	byName := func(a, b redlock.ListedLock) int { return cmp.Compare(a.Resource, b.Resource) }
-	for _, mark := range marks.Locks {
-		if i, listed := slices.BinarySearchFunc(l.Locks, mark, byName); !listed {
-			l.Locks = slices.Insert(l.Locks, i, mark)
-			l.Skipped = max(l.Skipped-1, 0)
-		}
-	}
-	return err
 }
 
 // A listView is the printable form of a [redlock.Listing].
@@ -104,33 +80,32 @@ func newListView(listing redlock.Listing, nodes int, showMarks bool) listView {
 		v.Failed = append(v.Failed, nodeView{Node: failure.Node, Error: failure.Err.Error()})
 	}
 	for _, l := range listing.Locks {
-		lock := listedLock{Name: l.Resource, State: stateFree, Nodes: l.Nodes, Waiting: l.Waiting, Waiters: l.Waiters}
+		state := stateFree
 		if l.Locked {
-			lock.State = stateHeld
+			state = stateHeld
 		} else if l.Nodes+len(v.Failed) > nodes/2 {
-			lock.State = stateUnknown
+			state = stateUnknown
 		}
-		if isMark(l) {
-			lock.State = stateMark
-			if !showMarks {
-				v.Marks++
-				continue
-			}
-		}
-		lock.Shared = newReaders(l.Shared, l.Reading, l.Readers, l.Remaining)
-		if l.Nodes > 0 {
-			lock.Holder = &listedHolder{Owner: l.Owner, RemainingMS: max(l.Remaining.Milliseconds(), -1), Fence: l.Fence}
-		}
-		v.Locks = append(v.Locks, lock)
+		v.Locks = append(v.Locks, newListedLock(l, state))
 	}
+	if !showMarks {
+		v.Marks = len(listing.Marks)
+		return v
+	}
+	for _, mark := range listing.Marks {
+		v.Locks = append(v.Locks, newListedLock(mark, stateMark))
+	}
+	slices.SortFunc(v.Locks, func(a, b listedLock) int { return cmp.Compare(a.Name, b.Name) })
 	return v
 }
 
-// isMark reports whether l only records that a scheduled run has started. Any lock can have the note of a mark.
-func isMark(l redlock.ListedLock) bool {
-	namedByRecipe := strings.Contains(l.Resource, ":run:") || strings.HasSuffix(l.Resource, ":period")
-	hasNote := strings.HasSuffix(l.Owner, " ("+recipes.MarkNote+")")
-	return namedByRecipe && hasNote || strings.HasPrefix(l.Resource, gocronMarkPrefix)
+func newListedLock(l redlock.ListedLock, state string) listedLock {
+	lock := listedLock{Name: l.Resource, State: state, Nodes: l.Nodes, Waiting: l.Waiting, Waiters: l.Waiters}
+	lock.Shared = newReaders(l.Shared, l.Reading, l.Readers, l.Remaining)
+	if l.Nodes > 0 {
+		lock.Holder = &listedHolder{Owner: l.Owner, RemainingMS: max(l.Remaining.Milliseconds(), -1), Fence: l.Fence}
+	}
+	return lock
 }
 
 func (v listView) writeText(w io.Writer) {

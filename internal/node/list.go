@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/internal/link"
 )
 
@@ -27,13 +28,14 @@ func (c *Candidates) Add(other Candidates) {
 	}
 }
 
-// FindLocks returns the keys that start with prefix, and that have a queue, readers or a generated token.
-// It includes the other strings of each master that has at most maxOthers. On error it may return some keys.
+// FindLocks returns the keys that start with prefix, and that have a queue, readers or a generated token, or are
+// marks. It includes the other strings of each master that has at most maxOthers. On error it may return some keys.
 func (n *Node) FindLocks(ctx context.Context, prefix string, maxOthers int) (Candidates, error) {
 	var mu sync.Mutex
 	all := Candidates{Keys: make(map[string]bool)} // guarded by mu
 	err := n.ForEachMaster(ctx, func(master redis.UniversalClient) error {
-		s := lockScan{master: master, prefix: prefix, maxOthers: maxOthers, found: Candidates{Keys: make(map[string]bool)}}
+		s := lockScan{master: master, keyPrefix: n.cfg.KeyPrefix, prefix: prefix, maxOthers: maxOthers}
+		s.found.Keys = make(map[string]bool)
 		err := s.run(ctx)
 		mu.Lock()
 		defer mu.Unlock()
@@ -51,7 +53,8 @@ func (n *Node) FindLocks(ctx context.Context, prefix string, maxOthers int) (Can
 // It uses no script, because some servers let a script touch only the keys that it has declared.
 type lockScan struct {
 	master    redis.Cmdable
-	prefix    string
+	keyPrefix string // of the manager
+	prefix    string // starts with keyPrefix
 	maxOthers int
 	found     Candidates
 	others    []string // the first maxOthers of the skipped strings
@@ -118,8 +121,7 @@ func (s *lockScan) addStrings(ctx context.Context, keys []string) error {
 }
 
 func (s *lockScan) addString(key string, start *redis.StringCmd) error {
-	_, generated := Owner(start.Val())
-	generated = generated || start.Val() == ReadersMarker
+	ours := IsOurs(start.Val()) || jobmark.IsGocron(strings.TrimPrefix(key, s.keyPrefix))
 	_, known := s.found.Keys[key]
 	var err error
 	if start.Err() != nil {
@@ -127,7 +129,7 @@ func (s *lockScan) addString(key string, start *redis.StringCmd) error {
 	}
 	switch {
 	case known:
-	case err == nil && !generated:
+	case err == nil && !ours:
 		s.found.Skipped++
 		if s.found.Skipped <= s.maxOthers {
 			s.others = append(s.others, key)

@@ -59,6 +59,13 @@ func Owner(token string) (owner string, generated bool) {
 	return owner, true
 }
 
+// IsOurs reports whether a value, or its start, is a generated token or the readers' marker. Any other value
+// may be the application's data.
+func IsOurs(value string) bool {
+	_, generated := Owner(value)
+	return generated || value == ReadersMarker
+}
+
 // formatValue returns the value of a lock's key.
 func formatValue(token string, fence uint64) string {
 	if fence == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// ForceUnlock and ForceUnlockAll delete locks with any token, leave other keys alone, and report
+// ForceUnlock, and ForceUnlockAll under a key prefix, delete locks with any token, leave other keys alone, and report
 // unreachable nodes. The test runs alone, because each node must reply within a fixed 2s before the scan.
 func TestForceUnlock_OnlyLocks(t *testing.T) {
 	q := shared(t, 3)
@@ -36,7 +36,10 @@ func TestForceUnlock_OnlyLocks(t *testing.T) {
 	}
 	q.put(t, prefix+"on one node alone", "mine", longTTL, 1)
 	q.put(t, resource+"xa", "beside it", longTTL, 0, 1, 2) // the prefix is no pattern
-	if n, err := m.ForceUnlockAll(ctx, prefix); n != many+1 || err != nil {
+	_, err := m.ForceUnlockAll(ctx, prefix)
+	requirelock.ConfigError(t, err, "key_prefix", fmt.Sprint("left: ", many+1))
+	prefixed := q.manager(t, redlock.Config{KeyPrefix: resource})
+	if n, err := prefixed.ForceUnlockAll(ctx, "*[a]"); n != many+1 || err != nil {
 		t.Errorf("ForceUnlockAll = %d, %v; want %d", n, err, many+1)
 	}
 	q.wantFree(t, prefix+"7")
@@ -44,12 +47,12 @@ func TestForceUnlock_OnlyLocks(t *testing.T) {
 	if n := q.servers[0].Client.LLen(ctx, prefix+"list").Val(); n != 2 {
 		t.Error("ForceUnlockAll has deleted a list")
 	}
-	_, err := m.ForceUnlockAll(ctx, "")
+	_, err = m.ForceUnlockAll(ctx, "")
 	requirelock.ConfigError(t, err, "prefix")
 
 	q.put(t, resource, "mine", longTTL, 0, 1, 2)
 	q.cut(2)
-	n, err := m.ForceUnlockAll(ctx, resource+"x")
+	n, err := prefixed.ForceUnlockAll(ctx, "x")
 	if n != 1 || err == nil || !strings.Contains(err.Error(), q.nodes[2].String()) {
 		t.Errorf("ForceUnlockAll = %d, %v; want 1 and an error that names the dead node", n, err)
 	}
