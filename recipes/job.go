@@ -205,7 +205,8 @@ func (j Job) run(
 	case t.ran:
 		return !errors.Is(err, ErrNotStarted), err
 	case t.ranElsewhere:
-		return false, nil
+		_, err := t.marker.inspect(ctx)
+		return false, err
 	case t.marker.foreign:
 		return false, fmt.Errorf("recipes: the run has probably started elsewhere, "+
 			"but too few nodes confirm its mark %q: %w", t.marker.resource, err)

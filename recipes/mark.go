@@ -8,6 +8,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/internal/jobmark"
+	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,9 +19,8 @@ import (
 // A job that passes on this error of an inner job loses its own mark too, and so can run again.
 var ErrNotStarted = errors.New("recipes: the run has not started")
 
-// MarkNote is for packages built on this one, such as the redlock command, which hides marks in its listing.
-// It is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
-const MarkNote = "mark"
+// MarkNote is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
+const MarkNote = jobmark.Note
 
 // asMark is the option with which a mark is acquired.
 var asMark = struct {
@@ -53,6 +53,24 @@ func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock,
 		k.inDoubt = true
 	}
 	return mark, err
+}
+
+// inspect returns the state of a key that has been found taken, or an error if it holds other data than a mark on
+// so many nodes that no mark can be set. A value that cannot be read, as without the ACL permission, counts as a mark.
+func (k *marker) inspect(ctx context.Context) (redlock.State, error) {
+	state, _ := k.m.Inspect(ctx, k.resource) // a partial state is enough
+	others := 0
+	for _, n := range state.Nodes {
+		exists := n.Token != "" || n.Remaining != 0
+		if exists && n.Owner == "" || errors.Is(n.Err, node.ErrWrongType) || errors.Is(n.Err, node.ErrLongValue) {
+			others++
+		}
+	}
+	if others > 0 && 2*others >= len(state.Nodes) {
+		return state, invalid("Name", "the key of %q holds data that is not a mark; choose another name or set KeyPrefix",
+			k.resource)
+	}
+	return state, nil
 }
 
 // settle gives the mark time to reach the slower nodes, in case the process exits next. A mark on a

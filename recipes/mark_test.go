@@ -2,6 +2,8 @@ package recipes_test
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -137,4 +139,72 @@ func TestMark_BeforeQuarantine(t *testing.T) {
 		faketime.Sleep(guarded.RestartGuard + 3*time.Second)
 		wantStart(t, true)(once.Do(t.Context(), work(0)))
 	})
+}
+
+// Data under the name of a mark is an error, and is left alone.
+func TestMark_OtherData(t *testing.T) {
+	simulateEach(t, map[string][]string{
+		"string": {"SET", "monthly"}, "expiring": {"SET", "monthly", "EX", "864000"}, "empty": {"SET", ""},
+		"long": {"SET", strings.Repeat("x", 2000)}, "list": {"RPUSH", "monthly"},
+	}, func(t *testing.T, n *network, command []string) {
+		for key, run := range map[string]recipe{"job:period": onceAnHour, "job:run:key": forKey} {
+			for _, node := range n.nodes[:2] {
+				node.Do(slices.Insert(slices.Clone(command), 1, key)...)
+			}
+			before := n.nodes[0].PTTL(key)
+			err := run(t.Context(), n.manager(), fail)
+			require.ErrorContains(t, require.ErrorAs[*redlock.ConfigError](t, err), key, "holds data", "KeyPrefix")
+			require.Equal(t, key+" exists", n.nodes[0].Exists(key), true)
+			require.Between(t, "the TTL of "+key, n.nodes[0].PTTL(key), before-time.Second, before)
+		}
+	})
+}
+
+// A mark counts although a minority has other data under its name, or the ACL hides its value.
+func TestMark_PartlyReadable(t *testing.T) {
+	simulateEach(t, map[string]func(*network, string){
+		"data on one node": func(n *network, key string) { n.nodes[0].Set(key, "monthly", 0) },
+		"no GETRANGE":      func(n *network, _ string) { n.each(func(node *fakeredis.Node) { node.Deny("getrange") }) },
+	}, func(t *testing.T, n *network, prepare func(*network, string)) {
+		for key, run := range map[string]recipe{"job:period": onceAnHour, "job:run:key": forKey} {
+			prepare(n, key)
+			require.ErrorIs(t, run(t.Context(), n.manager(), fail), errJob)
+			require.NoError(t, run(t.Context(), n.manager(), fail))
+		}
+	})
+}
+
+// List reports marks apart from locks, and ForceUnlockAll spares them. ForceUnlock lets a run be repeated.
+func TestMark_NotALock(t *testing.T) {
+	simulateEach(t, map[string]string{"key prefix": "lock:", "none": ""}, func(t *testing.T, n *network, prefix string) {
+		ctx, m := t.Context(), n.start(redlock.Config{KeyPrefix: prefix, Owner: "web"}).m
+		require.ErrorIs(t, forKey(ctx, m, fail), errJob)
+		require.ErrorIs(t, onceAnHour(ctx, m, fail), errJob)
+		n.each(func(node *fakeredis.Node) { node.Set(prefix+"gocron:started:job", "gocron instance", time.Hour) })
+		require.NoError(t, errOf(m.Lock(ctx, "job:run:lock")))
+		require.NoError(t, errOf(m.Lock(ctx, "job:noted", redlock.WithOwnerNote(recipes.MarkNote))))
+		for _, list := range []func(context.Context, string) (redlock.Listing, error){m.List, m.ListAll} {
+			listing, err := list(ctx, "")
+			require.NoError(t, err)
+			require.Equal(t, "Locks", resources(listing.Locks), "job:noted job:run:lock")
+			require.Equal(t, "Marks", resources(listing.Marks), "gocron:started:job job:period job:run:key")
+		}
+		for start, want := range map[string]int{"job": 2, "gocron": 0} {
+			removed, err := m.ForceUnlockAll(ctx, start)
+			require.NoError(t, err)
+			require.Equal(t, "ForceUnlockAll", removed, want)
+		}
+		n.wantKeys(prefix + "gocron:started:job " + prefix + "job:period " + prefix + "job:run:key")
+		require.NoError(t, forKey(ctx, m, fail))
+		require.NoError(t, m.ForceUnlock(ctx, "job:run:key"))
+		require.ErrorIs(t, forKey(ctx, m, fail), errJob)
+	})
+}
+
+func resources(locks []redlock.ListedLock) string {
+	var names []string
+	for _, lock := range locks {
+		names = append(names, lock.Resource)
+	}
+	return strings.Join(names, " ")
 }

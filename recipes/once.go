@@ -41,7 +41,8 @@ type Once struct {
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
 //
-// A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced.
+// A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced. If the key holds
+// other data, Do leaves it alone and returns a *[redlock.ConfigError].
 //
 // The TTL defaults as for a [Job].
 func (o Once) Do(
@@ -105,8 +106,14 @@ func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*r
 			return nil, outage
 		}
 	}
-	if failure.IsContended(err) && removeLongerMark(ctx, k, fullTTL) {
-		mark, err = k.acquire(ctx, ttl)
+	if failure.IsContended(err) {
+		state, notMark := k.inspect(ctx)
+		if notMark != nil {
+			return nil, notMark
+		}
+		if removeLongerMark(ctx, k, state, fullTTL) {
+			mark, err = k.acquire(ctx, ttl)
+		}
 	}
 	if bad, rejected := ttlError(err); rejected {
 		return nil, invalid("Period", "two thirds of it are not a usable TTL (%s: %s); "+
@@ -117,9 +124,8 @@ func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*r
 
 // removeLongerMark releases a mark that lasts longer than ttl, and reports whether it has found one.
 // The release compares the token, so it spares the mark of a caller that has done the same.
-func removeLongerMark(ctx context.Context, k *marker, ttl time.Duration) (found bool) {
-	state, err := k.m.Inspect(ctx, k.resource)
-	if err != nil || state.Remaining <= ttl+ttl/10 {
+func removeLongerMark(ctx context.Context, k *marker, state redlock.State, ttl time.Duration) (found bool) {
+	if state.Remaining <= ttl+ttl/10 {
 		return false
 	}
 	if mark, err := k.m.Resume(ctx, k.resource, state.Token); err == nil {

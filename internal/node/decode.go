@@ -116,7 +116,7 @@ func describeKey(vote Vote, value []byte, ttl time.Duration) *Result {
 	result := &Result{Vote: vote, Exists: true, TTL: ttl}
 	result.Token, result.Fence = parseValue(string(value[:min(len(value), maxValue)]))
 	if len(value) >= maxValue {
-		result.Unreadable = errLongValue
+		result.Unreadable = ErrLongValue
 	}
 	return result
 }

@@ -30,7 +30,7 @@ type Result struct {
 	Exists     bool
 	Token      string
 	TTL        time.Duration // negative if the key does not expire or the TTL is unknown
-	Unreadable error         // ErrWrongType or errLongValue; Token is then not the whole token
+	Unreadable error         // ErrWrongType or ErrLongValue; Token is then not the whole token
 	SameToken  bool          // an acquire found its own token
 
 	Fence       uint64 // the key's fencing token, or 0
@@ -56,7 +56,7 @@ func Failure(err error) *Result { return &Result{Vote: Failed, Err: err} }
 // The reasons for [Result.Unreadable].
 var (
 	ErrWrongType = errors.New("the key holds data that is not a lock (WRONGTYPE)")
-	errLongValue = errors.New("the key holds a value of 1024 bytes or more, which is neither read nor deleted")
+	ErrLongValue = errors.New("the key holds a value of 1024 bytes or more, which is neither read nor deleted")
 )
 
 var (
