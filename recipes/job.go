@@ -18,7 +18,8 @@ const (
 	maxRetention    = 7 * 24 * time.Hour
 )
 
-// keyRetention is the default without a period. It outlasts a month, which is a common key.
+// keyRetention is the default without a period, and the least for RunKey with a period of a day or more. It outlasts
+// a month, which is a common key.
 const keyRetention = 35 * 24 * time.Hour
 
 // maxEarly limits how long before its period a trigger of Run may come. More would take late triggers for early ones.
@@ -83,8 +84,12 @@ type Job struct {
 
 	// Retention is how long a run is remembered, from the end of its period or from the first use of
 	// its key. A later trigger gets an error for a time, and repeats the run for a key. It defaults to
-	// 100 periods, between an hour and a week, or to 35 days without a period. The nodes store one key for
-	// each remembered run, Name+":run:"+identity.
+	// 100 periods, between an hour and a week, or to 35 days without a period. For RunKey with a period of a day
+	// or more, it defaults to 35 days, or to twice the period if that is longer. A key that recurs sooner, such as
+	// a weekday, needs a shorter one.
+	//
+	// The nodes store one key for each remembered run, Name+":run:"+identity. If that key holds other data, the
+	// methods leave it alone and return a *[redlock.ConfigError].
 	//
 	// Raising it does not extend existing marks, so a backfill can then repeat runs that were already forgotten.
 	//
@@ -155,6 +160,9 @@ func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
 	return j.run(ctx, key, fn, opts, func() (time.Duration, error) {
+		if j.Retention == 0 && j.Period >= 24*time.Hour {
+			return max(keyRetention, 2*j.Period), nil
+		}
 		return j.retention(), checkUnit("Retention", j.Retention)
 	})
 }
