@@ -155,3 +155,33 @@ func TestSecret_URIAsClientAddress(t *testing.T) {
 		})
 	}
 }
+
+// In a list, the rest of a password does not become a node, whose name errors and logs would show.
+func TestSecret_SplitPassword(t *testing.T) {
+	t.Parallel()
+	for _, list := range []string{
+		"redis://a?password=Kq7x Zt9w", "redis://a?password=Kq7x, Zt9w", "redis://a?password=Kq7x\nZt9w,redis://b",
+		"redis://b redis://a?db=1&password=Kq7x Zt9w&replicas=1", "redis://a?master=m&sentinel_password=Kq7x Zt9w",
+		"redis://a?password=Kq7x,/Zt9w", "a?password=Kq7x,Zt9w", "redis://Kq7x Zt9w@a", "redis://u:1234 Zt9w@a",
+		"redis://u:1234 Kq7x Zt9w@a:6379", "redis://u:1234,/Zt9w@a:6379", "redis://Kq7x Zt9w:/x@a", "Kq7x,Zt9w@a",
+	} {
+		nodes, err := redlock.ParseNodes(list)
+		if err == nil || !strings.Contains(err.Error(), "percent-encode") || strings.Contains(err.Error(), "Kq7x") ||
+			strings.Contains(err.Error(), "Zt9w") {
+			t.Errorf("ParseNodes(%q) = %v, %v; want an error that names the remedy, and no password", list, nodes, err)
+		}
+	}
+	for list, want := range map[string]string{
+		"redis://a?password=Kq7x redis://b":   "[a:6379 b:6379]",
+		"redis://a?password=Kq7x&db=1 b":      "[a:6379/1 b:6379]",
+		"redis://:Kq7x@a b:1":                 "[a:6379 b:1]",
+		"redis://a /run/redis@1.sock":         "[a:6379 unix:/run/redis@1.sock]",
+		"redis://a?password=Kq7x unix:/run/r": "[a:6379 unix:/run/r]",
+		"redis://:Kq7x/Zt9w+=@a":              "[a:6379]",
+		"u:Kq7x@a":                            "[a:6379]",
+	} {
+		nodes, err := redlock.ParseNodes(list)
+		require.NoError(t, err)
+		require.Equal(t, "the nodes of "+list, fmt.Sprint(nodes), want)
+	}
+}

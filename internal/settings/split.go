@@ -13,6 +13,9 @@ const (
 	msgSeveral      = "several nodes in one address; make each a list entry, or use commas and ParseNodes"
 	msgIndented     = "a list entry is indented too far, and continues this one; align the dashes"
 	msgNotAddress   = "a command, option, label or list marker is not an address; list only the addresses"
+
+	msgSplitPassword = "may be a part of a password; percent-encode the password (a space as %20, a comma as %2C), " +
+		"or start this node with its scheme"
 )
 
 var (
@@ -81,6 +84,9 @@ func splitNodes(text string) (any, error) {
 		return nil, errorf("nodes", msgTooMany, maxNodes)
 	}
 	for i, entry := range entries {
+		if len(entries) > 1 && mayBePassword(entries, i) {
+			return nil, errorf(AtIndex("nodes", i), "%s", msgSplitPassword)
+		}
 		if err := checkPunctuation(entry, AtIndex("nodes", i)); err != nil {
 			return nil, err
 		}
@@ -89,6 +95,18 @@ func splitNodes(text string) (any, error) {
 		}
 	}
 	return normalize(entries), nil
+}
+
+// mayBePassword reports whether entry i of a list may have been cut from a password. As an address, it would appear
+// in errors and logs. The path of a socket can contain @.
+func mayBePassword(entries []string, i int) bool {
+	entry := entries[i]
+	hasScheme := strings.Contains(entry, "://") || strings.HasPrefix(entry, "unix:/") || hasMistypedTLSScheme(entry)
+	if entry == "" || hasScheme {
+		return false
+	}
+	isSocket := strings.HasPrefix(entry, "/") && (hasSocketSuffix(entry) || !isURITail(entry))
+	return strings.Contains(entry, "@") && !isSocket || i > 0 && endsInPassword(entries[i-1])
 }
 
 // trimTrailingComma removes one final comma, unless it may belong to a password.
