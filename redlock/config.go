@@ -138,6 +138,11 @@ func (c Config) withDefaults() (Config, error) {
 	check.that(c.RetryDelayMin <= c.RetryDelayMax, "retry_delay_min",
 		"expected retry_delay_max (%v) at most, got %v", c.RetryDelayMax, c.RetryDelayMin)
 	for i, n := range c.Nodes {
+		masterTLS := n.TLS || n.TLSConfig != nil
+		exposed := masterTLS && n.SentinelPassword != "" && !n.SentinelTLS && !n.SentinelPlaintext
+		check.that(!exposed, settings.AtIndex("nodes", i)+".sentinel_tls",
+			"TLS covers only the master, so the Sentinels' password would be sent unencrypted; "+
+				"set it to true and list their TLS ports, or accept that with false (in Go, SentinelPlaintext)")
 		check.that(c.RestartGuard == 0 || n.Cluster == nil, "restart_guard",
 			"not supported on a cluster (nodes[%d]): locks move between shards with their slots, "+
 				"so a per-server quarantine cannot cover them", i)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -60,32 +61,53 @@ func TestNew_EvenNodes(t *testing.T) {
 	}
 }
 
-// New warns if a node uses TLS, but sends the password of its Sentinels without it.
+// New refuses a node that uses TLS, but would send the password of its Sentinels without it, unless that is explicit.
 func TestNew_SentinelPassword(t *testing.T) {
 	t.Parallel()
-	literal := &redlock.Node{Sentinels: []string{"s"}, Master: "m", SentinelPassword: "s3cret", TLSConfig: new(tls.Config)}
-	for input, warnings := range map[any]int{
-		literal: 1,
-		`{"sentinels": ["s"], "master": "m", "ssl": true, "sentinel_password": "s3cret"}`: 1,
+	literal := redlock.Node{Sentinels: []string{"s"}, Master: "m", SentinelPassword: "s3cret", TLSConfig: new(tls.Config)}
+	accepted := literal
+	accepted.SentinelPlaintext = true
+	for input, refused := range map[any]bool{
+		&literal: true,
+		`{"sentinels": ["s"], "master": "m", "ssl": true, "sentinel_password": "s3cret"}`: true,
 
-		"rediss://s?master=m&sentinel_password=s3cret":           1,
-		"redis+sentinel://s/m?tls=true&sentinel_password=s3cret": 1,
-		"redis://:s3cret@s?master_name=m&tls=true":               1,
+		"rediss://s?master=m&sentinel_password=s3cret":           true,
+		"redis+sentinel://s/m?tls=true&sentinel_password=s3cret": true,
+		"redis://:s3cret@s?master_name=m&tls=true":               true,
 
-		"rediss://s?master=m&sentinel_password=s3cret&sentinel_tls=true": 0,
-		"rediss+sentinel://s/m?sentinel_password=s3cret":                 0,
-		"rediss://:s3cret@s?master_name=m":                               0,
-		"rediss://:s3cret@s?master=m&sentinel_username=u":                0,
-		"redis://s?master=m&sentinel_password=s3cret":                    0,
+		&accepted: false,
+
+		"rediss://s?master=m&sentinel_password=s3cret&sentinel_tls=true":    false,
+		"rediss://s?master=m&sentinel_password=s3cret&sentinel_tls=false":   false,
+		"rediss+sentinel://s/m?sentinel_password=s3cret":                    false,
+		"rediss+sentinel://s/m?sentinel_password=s3cret&sentinel_tls=false": false,
+		"rediss://:s3cret@s?master_name=m":                                  false,
+		"rediss://:s3cret@s?master=m&sentinel_username=u":                   false,
+		"redis://s?master=m&sentinel_password=s3cret":                       false,
 	} {
 		nodes, err := redlock.ParseNodes(input)
 		require.NoError(t, err)
-		var log strings.Builder
-		_, err = redlock.New(redlock.Config{Nodes: nodes}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		require.NoError(t, err)
-		if strings.Count(log.String(), "sentinel_tls") != warnings || strings.Contains(log.String(), "s3cret") {
-			t.Errorf("New with %v logged %q, want %d warnings and no password", input, &log, warnings)
+		_, err = redlock.New(redlock.Config{Nodes: nodes})
+		if !refused {
+			require.NoError(t, err)
+			continue
 		}
+		requirelock.ConfigError(t, err, "nodes[0].sentinel_tls", "unencrypted")
+		require.Equal(t, "the error has the password", strings.Contains(err.Error(), "s3cret"), false)
+	}
+}
+
+// An explicit sentinel_tls=false survives encoding, and no other node gains it.
+func TestNode_SentinelPlaintext(t *testing.T) {
+	t.Parallel()
+	for query, want := range map[string]bool{"": false, "&sentinel_tls=true": false, "&sentinel_tls=false": true} {
+		node, err := redlock.ParseNode("rediss://s?master=m" + query)
+		require.NoError(t, err)
+		data, err := json.Marshal(node)
+		require.NoError(t, err)
+		var decoded redlock.Node
+		require.NoError(t, json.Unmarshal(data, &decoded))
+		require.Equal(t, "SentinelPlaintext of "+string(data), decoded.SentinelPlaintext, want)
 	}
 }
 

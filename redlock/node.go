@@ -96,6 +96,10 @@ type Node struct {
 	// TLS for the master.
 	SentinelTLS bool
 
+	// SentinelPlaintext lets SentinelPassword be sent unencrypted although the master has TLS,
+	// which [New] otherwise refuses. Parsing sets it for an explicit sentinel_tls=false.
+	SentinelPlaintext bool
+
 	// Cluster lists host:port seed addresses of a Redis Cluster, from which the
 	// other members are discovered. It replaces Host and Port. The port defaults to
 	// 6379. The whole cluster has one vote. It cannot be combined with DB, the
@@ -376,7 +380,7 @@ func (n Node) encodable() any {
 	case n.Client != nil:
 		return map[string]any{"client": name}
 	}
-	return settings.Written(map[string]any{
+	written := settings.Written(map[string]any{
 		"host":            n.Host,
 		"port":            n.Port,
 		"socket":          n.Socket,
@@ -391,4 +395,8 @@ func (n Node) encodable() any {
 		"client_name":     n.ClientName,
 		"tls_server_name": n.ServerName,
 	})
+	if n.SentinelPlaintext {
+		written["sentinel_tls"] = n.SentinelTLS
+	}
+	return written
 }

@@ -211,7 +211,7 @@ func TestParseNodes_SentinelScheme(t *testing.T) {
 		"redis+sentinel://:p/w#@h/my%2Fm?sentinel_password=sp": "redis://:p%2Fw%23@h?master=my/m&sentinel_password=sp",
 		"redis+sentinel://h/2?master=m":                        "redis://h/2?master=m",
 		"rediss+sentinel://h/m":                                "rediss://h?master=m&sentinel_tls=true",
-		"rediss+sentinel://h/m?sentinel_tls=false":             "rediss://h?master=m",
+		"rediss+sentinel://h/m?sentinel_tls=false":             "rediss://h?master=m&sentinel_tls=false",
 		"redis-sentinel://:p@a,b/2#m":                          "redis://:p@a,b/2?master=m",
 		"rediss-sentinel://a,b?sentinelMasterId=m":             "rediss://a,b?master=m&sentinel_tls=true",
 	} {

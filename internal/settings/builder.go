@@ -80,6 +80,9 @@ func (b *nodeBuilder) build() (Node, error) {
 	if b.err != nil {
 		return Node{}, b.err
 	}
+	if b.node.Sentinels != nil && b.setBy[&b.node.SentinelTLS] != "" {
+		b.node.SentinelPlaintext = !b.node.SentinelTLS
+	}
 	b.node.ImplicitHost = b.node.ImplicitHost || b.implicitHost
 	return b.node, nil
 }

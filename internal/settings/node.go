@@ -34,6 +34,7 @@ type Node struct {
 	Master                             string
 	SentinelUsername, SentinelPassword string
 	SentinelTLS                        bool
+	SentinelPlaintext                  bool
 
 	Cluster []string
 

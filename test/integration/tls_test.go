@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/url"
 	"os"
 	"regexp"
@@ -117,7 +116,7 @@ func TestTLS_SentinelHint(t *testing.T) {
 	q.wantLocks(t, mappings, 0)
 }
 
-// On the plain ports of Sentinels with a password, locking works with a warning. Following its advice ends that.
+// Sentinels with a password beside a master with TLS work with either explicit value of sentinel_tls.
 func TestTLS_SentinelPassword(t *testing.T) {
 	t.Parallel()
 	ca := servers.NewCA(t)
@@ -127,15 +126,9 @@ func TestTLS_SentinelPassword(t *testing.T) {
 	options.TLS = secure
 	tlsAddr := servers.StartSentinels(t, servers.Default, options).Addrs()[0]
 	query := "?master=leader&sentinel_password=s3cret&ssl_ca_certs=" + url.QueryEscape(ca.File(t))
-	for uri, warnings := range map[string]int{
-		"rediss://" + plainAddr + query:                      1,
-		"rediss://" + tlsAddr + query + "&sentinel_tls=true": 0,
-	} {
-		var log strings.Builder
-		m := openConfig(t, patient(redlock.Config{Nodes: []redlock.Node{parse(t, uri)}}),
-			redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		require.Equal(t, "warnings for "+uri, strings.Count(log.String(), "sentinel_tls"), warnings)
-		require.NoError(t, cycle(t.Context(), m, newResource(t)))
+	for addr, value := range map[string]string{plainAddr: "false", tlsAddr: "true"} {
+		node := parse(t, "rediss://"+addr+query+"&sentinel_tls="+value)
+		require.NoError(t, cycle(t.Context(), open(t, node), newResource(t)))
 	}
 }
 

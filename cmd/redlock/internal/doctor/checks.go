@@ -98,7 +98,7 @@ func sentinels(n redlock.Node, alone bool) verdict {
 }
 
 // encryption returns the verdict on a node whose TLS leaves out the Sentinels' password, or the zero verdict.
-// [redlock.New] warns about the same nodes.
+// [redlock.New] accepts such a node only with sentinel_tls=false.
 func encryption(n redlock.Node) verdict {
 	masterTLS := n.TLS || n.TLSConfig != nil
 	if masterTLS && !n.SentinelTLS && n.SentinelPassword != "" {
