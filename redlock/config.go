@@ -31,9 +31,9 @@ const (
 // A Config can be decoded from JSON or YAML, with the field names in snake case (node_timeout) and
 // durations as for [ParseDuration]. Printing or encoding it omits credentials.
 //
-// A decoder that fills the fields by itself, as TOML packages, viper, koanf and the tag yaml:",inline" do, can
-// silently drop settings such as key_prefix. The example "Loader" and "Other decoders" in docs/configuration.md
-// show what to do instead.
+// A decoder that fills the fields by itself, as TOML packages, viper, koanf and the tag yaml:",inline" do, finds no
+// field for a setting such as key_prefix. New then returns an error, but it cannot notice a misspelled key. The
+// example "Loader" and "Other decoders" in docs/configuration.md show what to do instead.
 type Config struct {
 	// Nodes are the independent servers that vote. A lock needs more than half of them, so an odd
 	// number is best. If Nodes is nil, the default is redis://localhost:6379, and New logs a
@@ -102,11 +102,17 @@ type Config struct {
 	// The default is no guard. Such a node then has a grace period of 2 to 3s, in which the locks that it has lost
 	// end early. Set a guard if a holder needs its whole TTL.
 	RestartGuard time.Duration
+
+	// ConfigKeys lets [New] refuse a setting that a decoder has dropped. It is not for use by programs.
+	settings.ConfigKeys `mapstructure:",squash" koanf:",squash" yaml:",inline"`
 }
 
 // withDefaults validates c and returns a copy with the defaults filled in. NodeTimeout and
 // RenewInterval stay 0, because their defaults depend on each lock's TTL.
 func (c Config) withDefaults() (Config, error) {
+	if err := settings.CheckDropped(c.ConfigKeys, "", c.places()); err != nil {
+		return c, configError(err)
+	}
 	if c.Nodes == nil {
 		c.Nodes = []Node{{Port: 6379}}
 	}

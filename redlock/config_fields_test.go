@@ -23,6 +23,9 @@ func TestConfig_Fields(t *testing.T) {
 	places := c.places()
 	wordBoundary := regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])`)
 	for field, value := range config.Fields() {
+		if field.Anonymous {
+			continue
+		}
 		key := strings.ToLower(wordBoundary.ReplaceAllString(field.Name, "${1}${3}_${2}${4}"))
 		if place := places[key]; place == nil || reflect.ValueOf(place).Pointer() != value.Addr().Pointer() {
 			t.Errorf("places() in config.go does not map %q to Config.%s", key, field.Name)
@@ -30,8 +33,11 @@ func TestConfig_Fields(t *testing.T) {
 		if !slices.Contains(documented, key) {
 			t.Errorf("the table of settings in docs/configuration.md lacks %q", key)
 		}
+		if _, caught := config.Type().FieldByName("Dropped" + field.Name); strings.Contains(key, "_") && !caught {
+			t.Errorf("ConfigKeys in internal/settings/dropped.go lacks %q", key)
+		}
 	}
-	require.Equal(t, "the number of keys in places()", len(places), config.NumField())
+	require.Equal(t, "the number of keys in places()", len(places), config.NumField()-1)
 	for _, key := range documented {
 		if places[key] == nil {
 			t.Errorf("docs/configuration.md has the setting %q, which places() lacks", key)

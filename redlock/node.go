@@ -143,6 +143,9 @@ type Node struct {
 	// ImplicitHost is for packages built on this one, such as the redlock command. Parsing sets it if
 	// the input had no host and localhost was assumed. Here, its only effect is that [New] logs a warning.
 	ImplicitHost bool
+
+	// NodeKeys lets [New] refuse a setting that a decoder has dropped. It is not for use by programs.
+	settings.NodeKeys `mapstructure:",squash" koanf:",squash" yaml:",inline"`
 }
 
 // Addr returns the Node at host and port. Write an IPv6 host without brackets.

@@ -43,6 +43,8 @@ type Node struct {
 	ClientName     string
 	Client         redis.UniversalClient
 	ImplicitHost   bool
+
+	NodeKeys
 }
 
 // Name returns the name of the node in errors and logs. It contains no secret.

@@ -71,6 +71,7 @@ func ParseNode(value any, field string) (Node, error) {
 	v := reflect.Indirect(reflect.ValueOf(value))
 	if v.IsValid() && v.CanConvert(nodeType) {
 		b.node = v.Convert(nodeType).Interface().(Node)
+		b.rejectDropped()
 		return b.build()
 	}
 	switch value := normalize(value).(type) {

@@ -1,0 +1,80 @@
+package settings
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// A decoder that fills a struct by itself finds no field for a key such as key_prefix, and drops it. The types here are
+// embedded to catch those keys. Their values are refused and not applied, because a key prefix that took effect during
+// a rollout would give two holders.
+//
+// The environment has fields of its own, because its decoders cannot fill an interface.
+
+// ConfigKeys catches the settings of a Config.
+//
+//nolint:lll // a tag cannot be wrapped
+type ConfigKeys struct {
+	DroppedKeyPrefix     any `mapstructure:"key_prefix" koanf:"key_prefix" toml:"key_prefix,omitempty" yaml:"key_prefix,omitempty" json:"-"`
+	DroppedRestartGuard  any `mapstructure:"restart_guard" koanf:"restart_guard" toml:"restart_guard,omitempty" yaml:"restart_guard,omitempty" json:"-"`
+	DroppedNodeTimeout   any `mapstructure:"node_timeout" koanf:"node_timeout" toml:"node_timeout,omitempty" yaml:"node_timeout,omitempty" json:"-"`
+	DroppedRetryDelayMin any `mapstructure:"retry_delay_min" koanf:"retry_delay_min" toml:"retry_delay_min,omitempty" yaml:"retry_delay_min,omitempty" json:"-"`
+	DroppedRetryDelayMax any `mapstructure:"retry_delay_max" koanf:"retry_delay_max" toml:"retry_delay_max,omitempty" yaml:"retry_delay_max,omitempty" json:"-"`
+	DroppedDriftFactor   any `mapstructure:"drift_factor" koanf:"drift_factor" toml:"drift_factor,omitempty" yaml:"drift_factor,omitempty" json:"-"`
+	DroppedAutoRenew     any `mapstructure:"auto_renew" koanf:"auto_renew" toml:"auto_renew,omitempty" yaml:"auto_renew,omitempty" json:"-"`
+	DroppedRenewInterval any `mapstructure:"renew_interval" koanf:"renew_interval" toml:"renew_interval,omitempty" yaml:"renew_interval,omitempty" json:"-"`
+
+	DroppedEnvNodes        string `env:"NODES" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
+	DroppedEnvKeyPrefix    string `env:"KEY_PREFIX" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
+	DroppedEnvRestartGuard string `env:"RESTART_GUARD" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
+}
+
+// NodeKeys catches the settings of a node.
+//
+//nolint:lll // a tag cannot be wrapped
+type NodeKeys struct {
+	DroppedSSL              any `mapstructure:"ssl" koanf:"ssl" toml:"ssl,omitempty" yaml:"ssl,omitempty" json:"-"`
+	DroppedSSLCertReqs      any `mapstructure:"ssl_cert_reqs" koanf:"ssl_cert_reqs" toml:"ssl_cert_reqs,omitempty" yaml:"ssl_cert_reqs,omitempty" json:"-"`
+	DroppedSSLCACerts       any `mapstructure:"ssl_ca_certs" koanf:"ssl_ca_certs" toml:"ssl_ca_certs,omitempty" yaml:"ssl_ca_certs,omitempty" json:"-"`
+	DroppedSSLCertfile      any `mapstructure:"ssl_certfile" koanf:"ssl_certfile" toml:"ssl_certfile,omitempty" yaml:"ssl_certfile,omitempty" json:"-"`
+	DroppedSSLKeyfile       any `mapstructure:"ssl_keyfile" koanf:"ssl_keyfile" toml:"ssl_keyfile,omitempty" yaml:"ssl_keyfile,omitempty" json:"-"`
+	DroppedSkipVerify       any `mapstructure:"skip_verify" koanf:"skip_verify" toml:"skip_verify,omitempty" yaml:"skip_verify,omitempty" json:"-"`
+	DroppedTLSServerName    any `mapstructure:"tls_server_name" koanf:"tls_server_name" toml:"tls_server_name,omitempty" yaml:"tls_server_name,omitempty" json:"-"`
+	DroppedMasterName       any `mapstructure:"master_name" koanf:"master_name" toml:"master_name,omitempty" yaml:"master_name,omitempty" json:"-"`
+	DroppedSentinelUsername any `mapstructure:"sentinel_username" koanf:"sentinel_username" toml:"sentinel_username,omitempty" yaml:"sentinel_username,omitempty" json:"-"`
+	DroppedSentinelPassword any `mapstructure:"sentinel_password" koanf:"sentinel_password" toml:"sentinel_password,omitempty" yaml:"sentinel_password,omitempty" json:"-"`
+	DroppedSentinelTLS      any `mapstructure:"sentinel_tls" koanf:"sentinel_tls" toml:"sentinel_tls,omitempty" yaml:"sentinel_tls,omitempty" json:"-"`
+	DroppedClientName       any `mapstructure:"client_name" koanf:"client_name" toml:"client_name,omitempty" yaml:"client_name,omitempty" json:"-"`
+	DroppedTimeout          any `mapstructure:"timeout" koanf:"timeout" toml:"timeout,omitempty" yaml:"timeout,omitempty" json:"-"`
+
+	DroppedEnvSSL string `env:"SSL" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
+}
+
+// CheckDropped returns an error for the first setting in keys whose place in places is still zero. A program may
+// have set it in another way.
+func CheckDropped[K ConfigKeys | NodeKeys](keys K, field string, places map[string]any) error {
+	for f, value := range reflect.ValueOf(keys).Fields() {
+		key := cmp.Or(strings.ToLower(f.Tag.Get("env")), f.Tag.Get("mapstructure"))
+		isDefault := value.IsZero() || slices.Contains([]string{"", "0", "0s", "false"}, strings.ToLower(fmt.Sprint(value)))
+		if !isDefault && reflect.ValueOf(places[key]).Elem().IsZero() {
+			return errorf(joinField(field, key), `your decoder has dropped this setting; follow "Other decoders" `+
+				"in docs/configuration.md, or remove the setting to run without it")
+		}
+	}
+	return nil
+}
+
+// rejectDropped is [CheckDropped] for a node that was given as a struct. A TLSConfig stands for all TLS options.
+func (b *nodeBuilder) rejectDropped() {
+	places := maps.Clone(b.targets)
+	if b.node.TLSConfig != nil {
+		for _, key := range []string{"ssl", "ssl_cert_reqs", "ssl_ca_certs", "ssl_certfile", "ssl_keyfile", "skip_verify"} {
+			places[key] = &b.node.TLSConfig
+		}
+	}
+	b.err = CheckDropped(b.node.NodeKeys, b.field, places)
+}
