@@ -3,6 +3,7 @@ package redlocktest
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
 	"time"
@@ -60,7 +61,8 @@ func Start(n int) (*Quorum, error) {
 		}
 		q.nodes = append(q.nodes, &node{Node: started})
 	}
-	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: nodeTimeout})
+	m, err := redlock.New(redlock.Config{Nodes: q.Nodes(), NodeTimeout: nodeTimeout},
+		redlock.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		q.Close()
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 
 	"github.com/spf13/pflag"
@@ -64,9 +65,9 @@ func checkExplicit(nodes []redlock.Node) error {
 	return nil
 }
 
-// withManager calls fn with a manager, and then closes it.
+// withManager calls fn with a manager that logs nothing, and then closes it.
 func withManager(cfg redlock.Config, fn func(*redlock.Manager) error, opts ...redlock.Option) error {
-	m, err := redlock.New(cfg, opts...)
+	m, err := redlock.New(cfg, append(opts, redlock.WithLogger(slog.New(slog.DiscardHandler)))...)
 	if err != nil {
 		return managerError(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -51,7 +52,7 @@ func run(m *testing.M) int {
 	code := m.Run()
 
 	problems := errors.Join(stopReserve(), closePools(), servers.Close(), goleak.Find(goRedisLeaks...))
-	if text := globalLog.String(); strings.Contains(text, "redlock") {
+	if text := advice.ReplaceAllString(globalLog.String(), ""); strings.Contains(text, "redlock") {
 		problems = errors.Join(problems, fmt.Errorf("a manager without a logger has logged: %s", text))
 	}
 	if problems != nil {
@@ -60,6 +61,9 @@ func run(m *testing.M) int {
 	}
 	return code
 }
+
+// advice matches the warnings about settings that these tests provoke. They go to the default logger.
+var advice = regexp.MustCompile(`.*(an odd number is better|can evict held locks|localhost is used|missing unit).*`)
 
 // goRedisLeaks are the goroutines that outlive a closed go-redis client.
 var goRedisLeaks = []goleak.Option{

@@ -42,6 +42,7 @@ func (s *Servers) Connect(t *testing.T) (voters []*node.Node) {
 			Settings:     settings.Node{Host: host(i), Port: 6379, Dialer: s.net.DialContext, ConnectTimeout: time.Second},
 			ReplyTimeout: time.Second,
 			Registry:     registry,
+			Advise:       func(string) {},
 			Log:          func(slog.Level, string, ...any) {},
 			OnHealth:     func(error, time.Duration) {},
 			OnRejection:  func(error) {},

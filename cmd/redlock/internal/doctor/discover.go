@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +20,7 @@ import (
 func withNode(ctx context.Context, cfg redlock.Config, n redlock.Node, f func(*redlock.Manager) error) error {
 	cfg.Nodes = []redlock.Node{n}
 	cfg.Attempts = 0
-	m, err := redlock.New(cfg)
+	m, err := redlock.New(cfg, redlock.WithLogger(slog.New(slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}
