@@ -9,18 +9,20 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // A configSource loads the configuration that the global flags or the environment select.
 type configSource struct {
-	nodes, file singleValue
+	nodes, file, keyPrefix singleValue
 }
 
 func newConfigSource(flags *pflag.FlagSet) *configSource {
 	s := new(configSource)
 	flags.Var(&s.nodes, "nodes", "comma-separated `URIs` of the Redis nodes (default $REDLOCK_NODES)")
 	flags.Var(&s.file, "config", "JSON or YAML `file` with settings; its nodes replace $REDLOCK_NODES")
+	flags.Var(&s.keyPrefix, "key-prefix", "the service's key `prefix`; it replaces the key_prefix of --config")
 	return s
 }
 
@@ -45,10 +47,22 @@ func (s *configSource) load() (cfg redlock.Config, err error) {
 	if err == nil {
 		err = checkExplicit(cfg.Nodes)
 	}
+	if err == nil && s.keyPrefix.set {
+		err = setKeyPrefix(&cfg, s.keyPrefix.text)
+	}
 	if err != nil {
 		return cfg, withStatus(statusConfig, err)
 	}
 	return cfg, nil
+}
+
+// setKeyPrefix applies --key-prefix, with the checks of a file.
+func setKeyPrefix(cfg *redlock.Config, prefix string) error {
+	if prefix == "" { // such as an unset variable
+		return errors.New("--key-prefix: must not be empty")
+	}
+	cfg.KeyPrefix = prefix
+	return settings.CheckLiteral(prefix, "--key-prefix")
 }
 
 // checkExplicit rejects the library's default of localhost, with which each machine would lock

@@ -36,6 +36,9 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 				return withStatus(statusFailure, fmt.Errorf("not released, because --token is not the holder's: %s", summary))
 			case spared, !hasKey(state):
 				return printResult(unlockResult{Name: args[0]}, *asJSON)
+			case *yes && token == "" && cfg.KeyPrefix == "" && slices.ContainsFunc(state.Nodes, mayBeData):
+				return withStatus(statusFailure, fmt.Errorf("not released, because the key of %q may be the application's data; "+
+					"give the service's --key-prefix, or the --token that inspect shows", args[0]))
 			}
 			if !*yes {
 				if err := confirm(cmd.Context(), m, state); err != nil {
@@ -50,6 +53,12 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// mayBeData reports whether a node has a value that the library has not generated. That value may be empty.
+func mayBeData(n redlock.NodeState) bool {
+	exists := n.Token != "" || n.Remaining != 0
+	return exists && n.Owner == "" && !n.Shared
 }
 
 // hasKey reports whether there is anything to release, even on a minority of the nodes.

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
@@ -32,7 +33,33 @@ func TestUnlock_Confirmation(t *testing.T) {
 	b.requireKeys(0)
 	b.run("redlock unlock --json job", 0, `"released": false`)
 	set("\x1b[2J-token")
-	b.run("redlock unlock --yes job", 0, "released", `\x1b`)
+	b.run("redlock unlock --yes job --token '\x1b[2J-'", 0, "released", `\x1b`)
+	b.requireKeys(0)
+}
+
+// Without a key prefix, --yes spares a value that may be the application's data, unless --token identifies it.
+func TestUnlock_ApplicationData(t *testing.T) {
+	b := newBed(t, 1)
+	client := b.servers[0].Client
+	b.start(`redlock run --key-prefix lock: --ttl 1h job -- sh -c 'echo ready; read line'`).expect("ready")
+	for value, ttl := range map[string]time.Duration{"": 0, "session": time.Hour, "1000": 0} {
+		client.Set(t.Context(), "job", value, ttl)
+		b.run("redlock unlock job --yes", 1, "application's data", "--key-prefix", "--token")
+		b.requireKeys(1)
+	}
+	for _, prefix := range []string{`''`, `'${APP}:'`} {
+		b.run("redlock unlock job --yes --key-prefix "+prefix, 78, "--key-prefix")
+	}
+	b.run("redlock unlock job --yes --key-prefix lock:", 0, "released")
+	require.Equal(t, "the lock's keys", client.Exists(t.Context(), "lock:job").Val(), 0)
+	b.requireKeys(1)
+
+	client.Set(t.Context(), "lock:job", "another library's", 0)
+	b.run("redlock unlock job --yes --key-prefix lock:", 0, "released")
+	client.Set(t.Context(), "job", "another library's", 0)
+	b.writeGuarded()
+	b.admit()
+	b.run("redlock unlock --config guard.yaml job --yes --token '"+b.shownToken()+"'", 0, "released")
 	b.requireKeys(0)
 }
 
