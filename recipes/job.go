@@ -213,7 +213,7 @@ func (j Job) run(
 	case t.ran:
 		return !errors.Is(err, ErrNotStarted), err
 	case t.ranElsewhere:
-		_, err := t.marker.inspect(ctx)
+		_, err := t.marker.inspect(ctx) // the key may hold data instead of a mark
 		return false, err
 	case t.marker.foreign:
 		return false, fmt.Errorf("recipes: the run has probably started elsewhere, "+

@@ -20,6 +20,7 @@ import (
 var ErrNotStarted = errors.New("recipes: the run has not started")
 
 // MarkNote is the [redlock.WithOwnerNote] of the locks that record the runs of a [Job] or a [Once].
+// To find those locks, use [redlock.Listing.Marks].
 const MarkNote = jobmark.Note
 
 // asMark is the option with which a mark is acquired.
@@ -61,8 +62,7 @@ func (k *marker) inspect(ctx context.Context) (redlock.State, error) {
 	state, _ := k.m.Inspect(ctx, k.resource) // a partial state is enough
 	others := 0
 	for _, n := range state.Nodes {
-		exists := n.Token != "" || n.Remaining != 0
-		if exists && n.Owner == "" || errors.Is(n.Err, node.ErrWrongType) || errors.Is(n.Err, node.ErrLongValue) {
+		if holdsOtherData(n) {
 			others++
 		}
 	}
@@ -71,6 +71,16 @@ func (k *marker) inspect(ctx context.Context) (redlock.State, error) {
 			k.resource)
 	}
 	return state, nil
+}
+
+// holdsOtherData reports whether a node has a key whose value, which may be empty, is not a generated token.
+// The stored formats include marks without a note, so any such token counts as a mark.
+func holdsOtherData(n redlock.NodeState) bool {
+	if n.Err != nil {
+		return errors.Is(n.Err, node.ErrWrongType) || errors.Is(n.Err, node.ErrLongValue)
+	}
+	exists := n.Token != "" || n.Remaining != 0
+	return exists && n.Owner == ""
 }
 
 // settle gives the mark time to reach the slower nodes, in case the process exits next. A mark on a

@@ -194,6 +194,9 @@ func TestMark_NotALock(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "ForceUnlockAll", removed, want)
 		}
+		for _, other := range []string{"job:", "gocron:"} { // a key prefix that is a part of the name
+			require.NoError(t, errOf(n.start(redlock.Config{KeyPrefix: prefix + other}).m.ForceUnlockAll(ctx, "")))
+		}
 		n.wantKeys(prefix + "gocron:started:job " + prefix + "job:period " + prefix + "job:run:key")
 		require.NoError(t, forKey(ctx, m, fail))
 		require.NoError(t, m.ForceUnlock(ctx, "job:run:key"))
@@ -207,4 +210,13 @@ func resources(locks []redlock.ListedLock) string {
 		names = append(names, lock.Resource)
 	}
 	return strings.Join(names, " ")
+}
+
+// Once does not release a live lock that has the name of its mark.
+func TestMark_LiveLock(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		lock := n.hold("job:period")
+		wantStart(t, false)(every(time.Minute, n.manager()).Do(t.Context(), fail))
+		requirelock.Held(t, lock)
+	})
 }

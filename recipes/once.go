@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/failure"
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -122,10 +123,11 @@ func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*r
 	return mark, err
 }
 
-// removeLongerMark releases a mark that lasts longer than ttl, and reports whether it has found one.
+// removeLongerMark releases a mark that lasts longer than ttl, and reports whether it has found one. Without the
+// note of a mark, a generated token may be that of a live lock.
 // The release compares the token, so it spares the mark of a caller that has done the same.
 func removeLongerMark(ctx context.Context, k *marker, state redlock.State, ttl time.Duration) (found bool) {
-	if state.Remaining <= ttl+ttl/10 {
+	if state.Remaining <= ttl+ttl/10 || !jobmark.Is(k.resource, state.Token) {
 		return false
 	}
 	if mark, err := k.m.Resume(ctx, k.resource, state.Token); err == nil {

@@ -137,7 +137,7 @@ func (m *Manager) ForceUnlockAll(ctx context.Context, prefix string) (int, error
 	}
 	if err == nil && spared > 0 {
 		err = configErrorf("key_prefix", "none is set, so strings that may be the application's data were left: %d; "+
-			"if all under %q are locks, use a manager with that key_prefix", spared, prefix)
+			"call ForceUnlock for those that are locks", spared)
 	}
 	return removed, m.wrapError(ctx, op, prefix, err)
 }
@@ -188,7 +188,7 @@ func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.F
 			found := m.read(ctx, key)
 			ofKey.AddAll(found)
 			switch {
-			case holdsMark(m.cfg.resource(key), found):
+			case holdsMark(key, found):
 			case m.cfg.KeyPrefix == "" && slices.ContainsFunc(found, mayBeData):
 				skips.Add(1)
 			case m.deleteTokens(ctx, key, found, ofKey):

@@ -193,7 +193,7 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) (listi
 		reads.Go(func() error {
 			found := l.read(ctx, key)
 			locks[i] = l.describe(resource, found)
-			isMark[i] = holdsMark(resource, found)
+			isMark[i] = holdsMark(key, found)
 			if queued[key] {
 				locks[i].Waiters, locks[i].Waiting = l.m.listOwners(ctx, node.Waiters(key))
 			}
@@ -216,9 +216,9 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) (listi
 	return listing
 }
 
-// holdsMark reports whether a read of resource has found the mark of a scheduled run on any node.
-func holdsMark(resource string, found vote.Votes) bool {
-	return slices.ContainsFunc(found, func(r *node.Result) bool { return r.Exists && jobmark.Is(resource, r.Token) })
+// holdsMark reports whether a read of key has found the mark of a scheduled run on any node.
+func holdsMark(key string, found vote.Votes) bool {
+	return slices.ContainsFunc(found, func(r *node.Result) bool { return r.Exists && jobmark.Is(key, r.Token) })
 }
 
 // read returns each node's view of key.

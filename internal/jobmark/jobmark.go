@@ -7,14 +7,15 @@ import "strings"
 // Note is the owner note of the marks of package recipes.
 const Note = "mark"
 
-// Is reports whether the key of resource, which holds token, is a mark. Any lock can have the note of one.
-func Is(resource, token string) bool {
-	namedByRecipe := strings.Contains(resource, ":run:") || strings.HasSuffix(resource, ":period")
-	return namedByRecipe && strings.HasSuffix(token, " ("+Note+")") || IsGocron(resource)
+// Is reports whether a key that holds token is a mark. Any lock can have the note of one. It takes the whole key,
+// because the job's manager may have another key prefix than the caller's.
+func Is(key, token string) bool {
+	namedByRecipe := strings.Contains(key, ":run:") || strings.HasSuffix(key, ":period")
+	return namedByRecipe && strings.HasSuffix(token, " ("+Note+")") || IsGocron(key)
 }
 
-// IsGocron reports whether resource is a mark of package gocronredlock, whose token is caller-chosen.
-func IsGocron(resource string) bool { return strings.HasPrefix(resource, "gocron:started:") }
+// IsGocron reports whether key is a mark of package gocronredlock, whose token is caller-chosen.
+func IsGocron(key string) bool { return strings.Contains(key, "gocron:started:") }
 
 // An Option is a lock option that embeds [Tag].
 type Option interface{ isMark() }

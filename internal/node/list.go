@@ -34,8 +34,7 @@ func (n *Node) FindLocks(ctx context.Context, prefix string, maxOthers int) (Can
 	var mu sync.Mutex
 	all := Candidates{Keys: make(map[string]bool)} // guarded by mu
 	err := n.ForEachMaster(ctx, func(master redis.UniversalClient) error {
-		s := lockScan{master: master, keyPrefix: n.cfg.KeyPrefix, prefix: prefix, maxOthers: maxOthers}
-		s.found.Keys = make(map[string]bool)
+		s := lockScan{master: master, prefix: prefix, maxOthers: maxOthers, found: Candidates{Keys: make(map[string]bool)}}
 		err := s.run(ctx)
 		mu.Lock()
 		defer mu.Unlock()
@@ -53,8 +52,7 @@ func (n *Node) FindLocks(ctx context.Context, prefix string, maxOthers int) (Can
 // It uses no script, because some servers let a script touch only the keys that it has declared.
 type lockScan struct {
 	master    redis.Cmdable
-	keyPrefix string // of the manager
-	prefix    string // starts with keyPrefix
+	prefix    string
 	maxOthers int
 	found     Candidates
 	others    []string // the first maxOthers of the skipped strings
@@ -121,7 +119,7 @@ func (s *lockScan) addStrings(ctx context.Context, keys []string) error {
 }
 
 func (s *lockScan) addString(key string, start *redis.StringCmd) error {
-	ours := IsOurs(start.Val()) || jobmark.IsGocron(strings.TrimPrefix(key, s.keyPrefix))
+	ours := IsOurs(start.Val()) || jobmark.IsGocron(key)
 	_, known := s.found.Keys[key]
 	var err error
 	if start.Err() != nil {
