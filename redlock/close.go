@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -96,6 +97,8 @@ func closeContext(ctx context.Context) (context.Context, context.CancelFunc) {
 // releaseAll releases ended locks as they arrive, in chunks that fit into the nodes' queues.
 func (m *Manager) releaseAll(ctx context.Context, locks <-chan *Lock) {
 	var permanent []*chosenToken
+	var releases sync.WaitGroup // of the permanent ones, which take several round trips
+	defer releases.Wait()
 	sent := 0
 	for l := range locks {
 		m.queueHook(m.hooks.Released, l, nil)
@@ -105,9 +108,10 @@ func (m *Manager) releaseAll(ctx context.Context, locks <-chan *Lock) {
 			sent++
 			m.releaseAtClose(ctx, l, sent)
 		}
-		if len(locks) == 0 { // the next one may take long
-			releasePermanent(ctx, permanent)
+		if len(locks) == 0 && permanent != nil { // the next lock may take long
+			batch := permanent
 			permanent = nil
+			releases.Go(func() { releasePermanent(ctx, batch) })
 		}
 	}
 }

@@ -37,30 +37,45 @@ type ending struct {
 func (m *Manager) endAll(ctx context.Context, locks []*Lock) *ending {
 	e := &ending{ready: make(chan *Lock, len(locks))}
 	var waits sync.WaitGroup
+	waiting := false
 	for _, l := range locks {
+		endedHere := l.Valid() && m.end(l, ErrReleased, m.tasks.Go)
 		switch {
-		case !l.Valid() || !m.end(l, ErrReleased, m.tasks.Go):
-		case !l.lease.inProgress(working):
+		case endedHere && !l.lease.inProgress(working):
 			e.ready <- l
-		default:
-			waits.Go(func() {
-				if m.awaitWork(ctx, l) {
-					e.ready <- l
-					return
-				}
-				m.forget(l)
-				m.queueHook(m.hooks.Released, l, errStillWorking)
-				e.mu.Lock()
-				defer e.mu.Unlock()
-				e.kept = append(e.kept, l)
-			})
+		case endedHere, m.marginLeft(l) > 0:
+			waiting = true
+			waits.Go(func() { m.releaseAfterWork(ctx, l, e) })
 		}
+	}
+	if waiting { // the pending releases must not wait for a function
+		m.tasks.Go(func() { m.drainNodes(ctx) })
 	}
 	m.tasks.Go(func() {
 		waits.Wait()
 		close(e.ready)
 	})
 	return e
+}
+
+// releaseAfterWork has an ended lock released when its function has returned, or else keeps it.
+func (m *Manager) releaseAfterWork(ctx context.Context, l *Lock, e *ending) {
+	reported := errors.Is(l.Err(), ErrExpired) // as lost, when it reached WithMaxHold
+	returned := m.awaitWork(ctx, l)
+	switch {
+	case returned && reported:
+		m.cleanUpLoss(l, ErrExpired)
+	case returned:
+		e.ready <- l
+	default:
+		m.forget(l)
+		if !reported {
+			m.queueHook(m.hooks.Released, l, errStillWorking)
+		}
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.kept = append(e.kept, l)
+	}
 }
 
 // awaitWork reports whether the function of an ended lock returns before ctx is done and the keys expire.
@@ -70,6 +85,7 @@ func (m *Manager) awaitWork(ctx context.Context, l *Lock) bool {
 		ctx, cancel = context.WithDeadline(ctx, l.Until().Add(m.cfg.Margin))
 		defer cancel()
 	}
+	// Taking the activity over shows that it has finished. No function starts under an ended lock, so Close keeps it.
 	for busy := l.lease.tryBegin(working); busy != nil; busy = l.lease.tryBegin(working) {
 		select {
 		case <-busy:

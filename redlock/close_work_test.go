@@ -3,6 +3,7 @@ package redlock_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,14 +102,37 @@ func TestClose_InsideFunction(t *testing.T) {
 	})
 }
 
-// Close does not cut short the margin that a function has after WithMaxHold.
+// In the margin after WithMaxHold, Close also releases a lock only when its function has returned.
 func TestClose_FunctionInMargin(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{Margin: 2 * time.Second}, func(t *testing.T, r *rig) {
-		r.startWork("a", redlock.WithMaxHold(time.Second))
+	cfg := redlock.Config{Margin: 3 * time.Second}
+	forEachCase(t, 3, cfg, map[string][]redlock.LockOption{
+		"generated token": nil, "caller-chosen token": {jobToken},
+	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		opts = append(opts, redlock.WithMaxHold(time.Second))
+		r.startWork("stuck", opts...)
+		time.AfterFunc(2*time.Second, r.startWork("prompt", opts...))
 		faketime.Advance(1500 * time.Millisecond)
 		require.Equal(t, "valid locks", len(r.Held()), 0)
-		require.NoError(t, r.Close(t.Context()))
-		r.requireKeys("a", 3)
+		require.ErrorContains(t, r.Close(t.Context()), `["stuck"]`)
+		r.requireKeys("stuck", 3)
+		r.requireKeys("prompt", 0)
+	})
+}
+
+// While Close waits for a function, it retries the pending releases.
+func TestClose_PendingBesideFunction(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
+		r.startWork("stuck")
+		lock := r.mustLock(r.Manager, "a")
+		r.nodes[0].FailWith("evalsha", "BUSY a script is running")
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
+		faketime.Advance(8100 * time.Millisecond) // the retries have backed off
+		r.nodes[0].FailWith("evalsha", "")
+		err := r.Close(t.Context())
+		require.ErrorContains(t, err, `["stuck"]`)
+		require.Equal(t, "unconfirmed keys in "+err.Error(), strings.Contains(err.Error(), "unconfirmed"), false)
+		r.requireKeys("a", 0)
 	})
 }

@@ -18,7 +18,8 @@ import (
 //
 // Each acquired lock is reported exactly once as Released or Lost. Events on different goroutines
 // are not ordered, so Lost can precede Acquired; use [WithCarry] to correlate them. Calls with invalid
-// arguments, calls on a closed manager and [ErrNoExpiry] are not reported.
+// arguments, calls on a closed manager and [ErrNoExpiry] are not reported. If Close leaves a key because its
+// function is still running, Released has an Err.
 type Hooks struct {
 	Acquired func(LockEvent) // Lock, TryLock, Do or Resume acquired the lock
 	Refused  func(LockEvent) // one of them failed with Err

@@ -40,7 +40,7 @@ func WithAutoRenew() LockOption { return lockOptionFunc(func(o *lockOptions) { o
 
 // WithMaxHold ends the lock with [ErrExpired] at most d after it was acquired, however often it is extended.
 // The resource stays locked for [Config.Margin] after that, and is then released. [Manager.Close] releases it sooner,
-// or leaves it to expire if a function is still running under it.
+// unless a function is still running under it.
 // Unlock does not shorten that time. A d below 100µs is an error, because it probably lacks its unit.
 // A sleep of the machine counts towards d, and so does a jump ahead of its clock.
 //
