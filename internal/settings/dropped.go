@@ -28,7 +28,7 @@ type ConfigKeys struct {
 	DroppedAutoRenew     any `mapstructure:"auto_renew" koanf:"auto_renew" toml:"auto_renew,omitempty" yaml:"auto_renew,omitempty" json:"-"`
 	DroppedRenewInterval any `mapstructure:"renew_interval" koanf:"renew_interval" toml:"renew_interval,omitempty" yaml:"renew_interval,omitempty" json:"-"`
 
-	DroppedEnvNodes        string `env:"NODES" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
+	DroppedEnvNodes        secret `env:"NODES" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
 	DroppedEnvKeyPrefix    string `env:"KEY_PREFIX" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
 	DroppedEnvRestartGuard string `env:"RESTART_GUARD" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
 }
@@ -54,18 +54,30 @@ type NodeKeys struct {
 	DroppedEnvSSL string `env:"SSL" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
 }
 
-// CheckDropped returns an error for the first setting in keys whose place in places is still zero. A program may
-// have set it in another way.
+// A secret is a string that the verb %#v does not print.
+type secret string
+
+// GoString implements [fmt.GoStringer].
+func (secret) GoString() string { return `""` }
+
+// CheckDropped returns an error for the first setting in keys that is not in force in places.
 func CheckDropped[K ConfigKeys | NodeKeys](keys K, field string, places map[string]any) error {
 	for f, value := range reflect.ValueOf(keys).Fields() {
 		key := cmp.Or(strings.ToLower(f.Tag.Get("env")), f.Tag.Get("mapstructure"))
-		isDefault := value.IsZero() || slices.Contains([]string{"", "0", "0s", "false"}, strings.ToLower(fmt.Sprint(value)))
-		if !isDefault && reflect.ValueOf(places[key]).Elem().IsZero() {
-			return errorf(joinField(field, key), `your decoder has dropped this setting; follow "Other decoders" `+
-				"in docs/configuration.md, or remove the setting to run without it")
+		if !value.IsZero() && !inForce(key, fmt.Sprint(value), reflect.ValueOf(places[key]).Elem()) {
+			return errorf(joinField(field, key), "your decoder has dropped this setting; remove it to run without it, "+
+				`or pass the settings through encoding/json (see "Other decoders" in docs/configuration.md)`)
 		}
 	}
 	return nil
+}
+
+// inForce reports whether a dropped value is the default, or the program seems to have applied it in another way.
+func inForce(key, dropped string, actual reflect.Value) bool {
+	if key == "key_prefix" { // the program's own default would give two holders
+		return strings.Contains(actual.String(), dropped)
+	}
+	return !actual.IsZero() || slices.Contains([]string{"", "0", "0s", "false"}, strings.ToLower(dropped))
 }
 
 // rejectDropped is [CheckDropped] for a node that was given as a struct. A TLSConfig stands for all TLS options.

@@ -3,6 +3,7 @@ package docs_test
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -69,6 +70,10 @@ func TestLoaders_Dropped(t *testing.T) {
 			for key, value := range droppedSettings {
 				requirelock.ConfigError(t, newLoaded(t, load, dict{key: value}), key, "Other decoders")
 			}
+			preset := redlock.Config{KeyPrefix: "dev:"}
+			require.NoError(t, load(dict{"key_prefix": "prod:"}, &preset))
+			_, err := redlock.New(preset)
+			requirelock.ConfigError(t, err, "key_prefix", "Other decoders")
 			for key, value := range (dict{
 				"ssl": true, "ssl_cert_reqs": "none", "ssl_ca_certs": "/ca", "ssl_certfile": "/cert", "ssl_keyfile": "/key",
 				"skip_verify": true, "tls_server_name": "a", "master_name": "m", "sentinel_username": "u",
@@ -142,10 +147,11 @@ func TestLoaders_Environment(t *testing.T) {
 		if app.Redis.Host != "" {
 			app.Locks.Nodes = []redlock.Node{app.Redis}
 		}
+		require.Equal(t, "%#v has the password", strings.Contains(fmt.Sprintf("%#v", app), secret), false)
 		_, err := redlock.New(app.Locks)
 		return err
 	}
-	for key, value := range map[string]string{"nodes": "redis://a", "key_prefix": "lock:", "restart_guard": "30s"} {
+	for key, value := range map[string]string{"nodes": "redis://:hush@a", "key_prefix": "a:", "restart_guard": "30s"} {
 		err := open(false, map[string]string{"LOCKS_" + strings.ToUpper(key): value})
 		requirelock.ConfigError(t, err, key, "Other decoders")
 	}
