@@ -213,7 +213,7 @@ func ExampleManager_Close() {
 		log.Fatal(err)
 	}
 
-	// First stop the work and wait for it, because Close releases the locks even while it runs.
+	// First stop the work and wait for it, because Close releases a lock from Lock at once.
 	closing, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	err = m.Close(closing)

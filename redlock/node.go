@@ -255,8 +255,8 @@ func ParseNode(uri string) (Node, error) {
 // They are separated by white space, or by a comma followed by a scheme or a
 // slash. If the string contains no scheme, every comma is a separator. One
 // trailing comma is ignored, except in a password parameter. Each node may be in
-// quotes, and the list in brackets. A node needs its scheme there if it has a
-// password, or follows a node that ends with a password parameter.
+// quotes, and the list in brackets. In such a string, a node needs its scheme if it
+// contains @, or follows a node that ends with a password parameter.
 //
 // A mapping accepts these keys:
 //

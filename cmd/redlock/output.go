@@ -22,9 +22,10 @@ var credentials = regexp.MustCompile(`(://:?)\S*(@)|(password=)[^\s"]+`)
 const passwordAdvice = "write redis://:password@host" //nolint:gosec // see above
 
 // withoutGoNames replaces the names in errors of the library and of pflag that mean nothing outside Go.
-// TestInput_Rewritten and TestAdmit_Raise in test/cli provoke each of these errors, and fail if its text changes.
+// Tests in test/cli provoke each of these errors, and fail if its text changes.
 var withoutGoNames = strings.NewReplacer(
 	"or set KeyPrefix", "or set key_prefix",
+	" (in Go, SentinelPlaintext)", "",
 	"or use commas and ParseNodes", "or separate them with commas in one string",
 	"and call Admit", "and run 'redlock admit'",
 	"; see redis.ParseURL", "",

@@ -27,8 +27,7 @@ func (f *scheduleFlags) register(flags *pflag.FlagSet) {
 	flags.Var(&f.at, "at", "run on one machine for this scheduled `time`, in RFC 3339 or Unix seconds")
 	flags.Var(&f.id, "id", "run on one machine for this `key`")
 	flags.Var(&f.retention, "retention",
-		"how long a run is remembered (default 100 periods, from 1h to 7d; 35d without --every; "+
-			"35d or two periods for --id with --every 1d or more)")
+		"how long a run is remembered (default 100 periods, from 1h to 7d; 35d without --every)")
 	flags.Var((*exitCode)(&f.skipStatus), "skip-exit-code", "exit `status` if the run has started elsewhere")
 	flags.Var(&f.once, "once", "like --every without a clock: skip if a run began in the last two thirds of the `period`")
 }

@@ -15,7 +15,8 @@ import (
 
 func newUnlockCommand(source *configSource) *cobra.Command {
 	cmd := &cobra.Command{Use: "unlock NAME", Short: "Release a lock, whoever holds it", Args: oneName}
-	yes := cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	yes := cmd.Flags().BoolP("yes", "y", false,
+		"do not ask for confirmation; without a key prefix, a value that may be data also needs --token")
 	asJSON := cmd.Flags().Bool("json", false, "print the result as JSON")
 	var token tokenPrefix
 	cmd.Flags().Var(&token, "token", "release only the holder whose token has this `prefix`, as inspect prints it")
@@ -38,7 +39,7 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 				return printResult(unlockResult{Name: args[0]}, *asJSON)
 			case *yes && token == "" && cfg.KeyPrefix == "" && slices.ContainsFunc(state.Nodes, mayBeData):
 				return withStatus(statusFailure, fmt.Errorf("not released, because the key of %q may be the application's data; "+
-					"give the service's --key-prefix, or the --token that inspect shows", args[0]))
+					"pass the service's --key-prefix, or if you are sure that it is a lock, the --token that inspect shows", args[0]))
 			}
 			if !*yes {
 				if err := confirm(cmd.Context(), m, state); err != nil {

@@ -269,7 +269,7 @@ func TestDoctor_SentinelTLS(t *testing.T) {
 	require.Equal(t, "doctor advises rediss://", strings.Contains(out, "rediss://"), false)
 
 	b.nodes = "rediss://" + plainAddr + "?master=leader" + trusted + login
-	b.run("redlock doctor", 78, "nodes[0].sentinel_tls", "unencrypted")
+	b.run("redlock doctor", 78, "nodes[0].sentinel_tls", "unencrypted", "with false\n")
 	b.nodes += "&sentinel_tls=false"
 	out = b.run("redlock doctor --json", 0, "sent unencrypted", "sentinel_tls=true")
 	b.requireFindings(out, counts{"encryption warning": 1, "sentinels warning": 1, "quorum ok": 1})
