@@ -43,10 +43,11 @@ func TestFinalizer_Footprint(t *testing.T) {
 		pooled   int // connections that the client may keep
 		maxBytes int // for the first lock; 0 if that also sets up a go-redis client
 	}{
-		{"client", borrow(t, redis.NewClient(&redis.Options{Addr: address, Dialer: s.dial, PoolSize: poolSize})),
-			10_000, 2 * poolSize, 1500},
+		{"client", borrow(t, redis.NewClient(&redis.Options{
+			Addr: address, Dialer: s.dial, PoolSize: poolSize, PipelinePoolSize: poolSize,
+		})), 10_000, 2 * poolSize, 1500},
 		{"cluster client", borrow(t, redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs: cluster.Addrs(), Dialer: s.dial, PoolSize: poolSize,
+			Addrs: cluster.Addrs(), Dialer: s.dial, PoolSize: poolSize, PipelinePoolSize: poolSize,
 		})), 100, 6 * poolSize, 1500},
 		{"address", counted(parse(t, address)), 100, 0, 1500},
 		{"sentinel", counted(redlock.Node{Sentinels: sentinels.Addrs(), Master: sentinelMaster}), 20, 0, 0},
