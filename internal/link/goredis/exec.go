@@ -74,6 +74,8 @@ func replyOf(cmd *redis.Cmd, execErr error) (link.Reply, error) {
 	switch {
 	case err == nil && value != nil:
 		return toReply(value), nil
+	case isUnknownMaster(cmp.Or(err, execErr)):
+		return link.Reply{}, errUnknownMaster
 	case err == nil:
 		return link.Reply{}, cmp.Or(execErr, errSkipped)
 	case errors.Is(err, redis.Nil):
