@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -509,6 +510,35 @@ func (r *errorRecorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redi
 		r.returned = next(ctx, cmds)
 		r.stored = cmds[0].Err()
 		return r.returned
+	}
+}
+
+// A failover client reports the nil replies of its Sentinels in an error that is told apart from a server's.
+func TestUndocumented_UnknownMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		network.StartSentinel(t, "10.0.1.1:26379", "")
+		client := redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName: fakeredis.MasterName, SentinelAddrs: []string{"10.0.1.1:26379"}, Dialer: network.DialContext, Protocol: 2,
+		})
+		defer func() { _ = client.Close() }()
+		err := queryMaster(t.Context(), client)
+		require.ErrorIs(t, err, redis.Nil)
+		require.Equal(t, "isUnknownMaster of "+err.Error(), isUnknownMaster(err), true)
+		require.Equal(t, "isUnknownMaster of a wrapped reply", isUnknownMaster(fmt.Errorf("hook: %w", redis.Nil)), false)
+	})
+}
+
+// A hook can call Val and Result by reflection on a probe, as on any command of go-redis.
+func TestProbeCmd_Reflection(t *testing.T) {
+	cmd := redis.NewCmd(t.Context())
+	cmd.SetVal("reply")
+	for _, inner := range []valueCmd{cmd, &onceCmd{Cmd: cmd}} {
+		probe := reflect.ValueOf(wrapProbe(pool{key: "a"}.write(), inner))
+		require.Equal(t, "the kind", probe.Kind(), reflect.Pointer)
+		for _, method := range []string{"Val", "Result"} {
+			require.Equal(t, method, probe.MethodByName(method).Call(nil)[0].Interface(), any("reply"))
+		}
 	}
 }
 
