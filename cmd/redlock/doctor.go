@@ -21,6 +21,8 @@ If there is only one node, doctor also warns in these cases:
     "replicas" nor "restart_guard" is set.
   - The node sets "replicas", and a master has exactly that many. A replica that
     is still loading its snapshot counts.
+  - The node is not a cluster, and its master has at least two replicas more than
+    "replicas" requires, which is none if that is not set.
 
 The following warnings do not appear if their command is denied or unknown:
   - By SENTINEL MASTER, a Sentinel has no working connection to a master that

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/redlock-go/redlock/test/internal/proxy"
@@ -41,6 +42,45 @@ func TestDoctor_HostedPrimary(t *testing.T) {
 	}
 }
 
+// If the only node's master has two replicas more than the node requires, doctor names a value that ends the warning.
+func TestDoctor_SpareReplicas(t *testing.T) {
+	b := newBed(t, 2)
+	others := " " + b.nodes
+	primary := b.addYoung(promptReplicas)
+	for range 2 {
+		primary.StartReplica(t, primary.Port, promptReplicas)
+	}
+	b.nodes = primary.URI()
+	b.requireFix(b.run("redlock doctor", 0), "warning +replicas", `replicas=1.*\+wait.*restart_guard`)
+	b.writeGuarded()
+	b.admit()
+	b.requireFix(b.run("redlock doctor --config guard.yaml", 0), "warning +replicas",
+		`replicas=1.*\+wait.*hosted service, you can accept the risk`)
+	b.nodes += "?replicas=1"
+	b.writeGuarded()
+	b.doctor(0, counts{"replicas warning": 0}, "--config guard.yaml")
+
+	primary.StartReplica(t, primary.Port, promptReplicas)
+	b.requireFix(b.run("redlock doctor", 0), "warning +replicas", `replicas=2.*\+wait.*"Sentinel and failover"[^;]*\n`)
+	b.doctor(0, counts{"replicas warning": 0}, "--nodes '"+b.nodes+others+"'")
+	b.nodes = primary.URI() + "?replicas=2"
+	b.doctor(0, counts{"replicas warning": 0})
+}
+
+// Behind Sentinel, a node without replicas gets one warning, whose fix allows for more than two replicas.
+func TestDoctor_SpareSentinelReplicas(t *testing.T) {
+	b := newBed(t, 0)
+	s := servers.StartSentinels(t, servers.Installed, servers.SentinelOptions{Master: promptReplicas, Replicas: 3})
+	uri := "redis://" + strings.Join(s.Addrs(), ",") + "?master=leader"
+	b.nodes = uri
+	b.doctor(0, counts{"sentinels warning": 1, "replicas warning": 0})
+	b.requireFix(b.run("redlock doctor", 0), "warning +sentinels", "replicas=1.*all but one")
+	b.nodes = uri + "&replicas=1"
+	b.requireFix(b.run("redlock doctor", 0), "warning +replicas", `replicas=2.*\+wait`)
+	b.nodes = uri + "&replicas=2"
+	b.doctor(0, counts{"sentinels warning": 0, "replicas warning": 0})
+}
+
 // The fixes for eviction and persistence can be followed without CONFIG.
 func TestDoctor_ConfigDenied(t *testing.T) {
 	b := newBed(t, 0)
@@ -48,7 +88,7 @@ func TestDoctor_ConfigDenied(t *testing.T) {
 	for _, durable := range []bool{false, true} {
 		b.nodes = b.addYoung(servers.Options{Durable: durable, Config: hosted}).URI()
 		out := b.run("redlock doctor", 1)
-		b.requireFix(out, "eviction", "on a hosted service.*provider's settings")
+		b.requireFix(out, "eviction", "any tool that writes the configuration; on a hosted service.*provider's settings")
 		b.requireFix(out, "persistence", `on a hosted service.*restart_guard.*"One hosted primary"`)
 	}
 

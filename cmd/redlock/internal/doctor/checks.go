@@ -82,7 +82,7 @@ func (s server) reachability() verdict {
 // sentinels returns the verdict on a node behind Sentinel whose old master could go on granting locks after a
 // failover, or the zero verdict. alone is whether it is the only node.
 func sentinels(n redlock.Node, alone bool) verdict {
-	fix := "run two replicas, and add replicas=1 to the node " + `(see "Sentinel and failover" in docs/deployment.md)`
+	fix := "run two replicas and add replicas=1 to the node, or with more replicas, require all but one " + seeSentinel
 	if len(n.Sentinels) == 1 {
 		fix += "; also list the address of each Sentinel"
 	}
@@ -112,6 +112,7 @@ func encryption(n redlock.Node) verdict {
 const (
 	setGuard          = "set restart_guard to the longest TTL in every process"
 	guardOrAccept     = setGuard + ", or accept a rare second holder " + seeHostedPrimary
+	seeSentinel       = `(see "Sentinel and failover" in docs/deployment.md)`
 	seeHostedPrimary  = `(see "One hosted primary" in docs/deployment.md)`
 	seeHostedServices = `(see "Hosted services" in docs/compatibility.md)`
 )
@@ -132,6 +133,8 @@ func (n *node) replicas(cfg redlock.Config) verdict {
 				fix += "; if a hosted service has only one, do not set replicas " + seeHostedPrimary
 			}
 			return verdict{Warning, detail, fix}
+		case s.replicas() >= required+2 && !n.clustered() && (required > 0 || plainAddress):
+			return spareReplicas(cfg, s.replicas(), required)
 		case asynchronous && s.clustered():
 			const detail = "without replicas=1, a master that is cut off or fails over can cause two holders"
 			return verdict{Warning, detail, "run two replicas of each master, add replicas=1 to the node, and set ttl to 60s " +
@@ -142,6 +145,20 @@ func (n *node) replicas(cfg redlock.Config) verdict {
 		}
 	}
 	return verdict{}
+}
+
+// spareReplicas returns the verdict on a master that can go on granting locks after one of its replicas is promoted.
+func spareReplicas(cfg redlock.Config, connected, required int) verdict {
+	detail := fmt.Sprintf("the master needs only %d of its %d replicas, so a failover can cause two holders",
+		required, connected)
+	fix := fmt.Sprintf("set replicas=%d on the node, and grant +wait %s", connected-1, seeSentinel)
+	if required == 0 && cfg.RestartGuard == 0 {
+		fix += "; also " + setGuard
+	}
+	if required == 0 {
+		fix += "; on a hosted service, you can accept the risk instead " + seeHostedPrimary
+	}
+	return verdict{Warning, detail, fix}
 }
 
 func (s server) role(n redlock.Node) verdict {
@@ -187,7 +204,8 @@ func (s server) independence(nodes []node, own int) verdict {
 
 // applySetting follows a server setting in a fix. A failover would undo an edit of the file.
 const applySetting = "with CONFIG SET, here and on any replicas, " +
-	"and save that with CONFIG REWRITE or in the arguments of the next start"
+	"and save that with CONFIG REWRITE or in the arguments of the next start, " +
+	"and in any tool that writes the configuration"
 
 func (s server) eviction() verdict {
 	const fix = "set maxmemory-policy noeviction " + applySetting +
