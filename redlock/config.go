@@ -46,6 +46,7 @@ type Config struct {
 
 	// NodeTimeout, if set, limits a call's wait for a node's reply, including any time spent connecting.
 	// It is best left unset, unless replies take longer than a second. It does not limit the wait for a grace period.
+	// If you set it, keep the TTL at least ten times as long, or one silent connection can end a renewed lock.
 	//
 	// By default, a call waits for a majority for half the lock's TTL, at most 2s, and then for the
 	// other nodes, if it needs them, for a twentieth of the TTL, between 25ms and 250ms. If no
