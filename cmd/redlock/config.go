@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -9,7 +10,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -61,8 +61,12 @@ func setKeyPrefix(cfg *redlock.Config, prefix string) error {
 	if prefix == "" { // such as an unset variable
 		return errors.New("--key-prefix: must not be empty")
 	}
+	file, _ := json.Marshal(map[string]string{"key_prefix": prefix}) // strings cannot fail
+	if invalid, ok := errors.AsType[*redlock.ConfigError](new(redlock.Config).UnmarshalJSON(file)); ok {
+		return fmt.Errorf("--key-prefix: %s", invalid.Msg)
+	}
 	cfg.KeyPrefix = prefix
-	return settings.CheckLiteral(prefix, "--key-prefix")
+	return nil
 }
 
 // checkExplicit rejects the library's default of localhost, with which each machine would lock

@@ -2,5 +2,10 @@
 // not release it. Package redlock sets the variables.
 package work
 
-// Begin and End enclose the work under a *redlock.Lock. After Begin, the caller must check that the lock is valid.
-var Begin, End func(lock any)
+var (
+	// Begin starts the work under a *redlock.Lock. The caller must then check that the lock is valid.
+	Begin func(lock any)
+
+	// End follows Begin when the work has returned.
+	End func(lock any)
+)

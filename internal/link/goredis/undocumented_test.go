@@ -519,7 +519,8 @@ func TestUndocumented_UnknownMaster(t *testing.T) {
 		network := fakeredis.NewNet()
 		network.StartSentinel(t, "10.0.1.1:26379", "")
 		client := redis.NewFailoverClient(&redis.FailoverOptions{
-			MasterName: fakeredis.MasterName, SentinelAddrs: []string{"10.0.1.1:26379"}, Dialer: network.DialContext, Protocol: 2,
+			MasterName: fakeredis.MasterName, SentinelAddrs: []string{"10.0.1.1:26379"},
+			Dialer: network.DialContext, Protocol: 2,
 		})
 		defer func() { _ = client.Close() }()
 		err := queryMaster(t.Context(), client)
