@@ -123,8 +123,8 @@ type Node struct {
 	//
 	// It also keeps a master that is cut off from its replicas from granting locks,
 	// which [Config.RestartGuard] does not. Give each master two replicas, and set
-	// Replicas to 1. Outside a cluster, a master with more needs all of them but one,
-	// or a planned failover can give two holders. A majority is not enough.
+	// Replicas to 1. Outside a cluster, if a master has more than two, require all but
+	// one, or a planned failover can give two holders. A majority is not enough.
 	Replicas int
 
 	// ConnectTimeout limits dialing plus authentication. Defaults to 2s.
@@ -194,8 +194,8 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
 //
 // A cluster client that asks an unresponsive member for the new master waits for its ReadTimeout, which is 5s
-// by default, and forever with -1. With a MaxRetries of 3, it can wait four times that long. Allow for that in the
-// TTL, or use a URI.
+// by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout.
+// Allow for that in the TTL, or use a URI.
 //
 // A credentials provider needs its own timeout, because go-redis may call it without a deadline.
 //

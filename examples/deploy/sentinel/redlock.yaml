@@ -12,6 +12,7 @@ nodes:
     password: "CHANGE-ME-locker"
     # A lock counts only once a replica has it, so a master that is cut off can neither grant nor renew one.
     # Do not require both replicas, because a failover leaves only one until the old master returns.
+    # With more than three servers, require all replicas but one, or a planned failover can give two holders.
     replicas: 1
 
 # users.acl allows only this prefix. To change it, first stop all processes, and wait until their locks have ended:

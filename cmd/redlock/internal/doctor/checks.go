@@ -152,10 +152,10 @@ func spareReplicas(cfg redlock.Config, connected, required int) verdict {
 	detail := fmt.Sprintf("the master needs only %d of its %d replicas, so a failover can cause two holders",
 		required, connected)
 	fix := fmt.Sprintf("set replicas=%d on the node, and grant +wait %s", connected-1, seeSentinel)
-	if required == 0 && cfg.RestartGuard == 0 {
-		fix += "; also " + setGuard
-	}
 	if required == 0 {
+		if cfg.RestartGuard == 0 {
+			fix += "; also " + setGuard
+		}
 		fix += "; on a hosted service, you can accept the risk instead " + seeHostedPrimary
 	}
 	return verdict{Warning, detail, fix}
