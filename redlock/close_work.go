@@ -48,11 +48,13 @@ func (m *Manager) endAll(ctx context.Context, locks []*Lock) *ending {
 			waits.Go(func() { m.releaseAfterWork(ctx, l, e) })
 		}
 	}
+	early, stop := context.WithCancel(ctx)
 	if waiting { // the pending releases must not wait for a function
-		m.tasks.Go(func() { m.drainNodes(ctx) })
+		m.tasks.Go(func() { m.drainNodes(early) })
 	}
 	m.tasks.Go(func() {
 		waits.Wait()
+		stop()
 		close(e.ready)
 	})
 	return e

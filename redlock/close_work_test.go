@@ -136,3 +136,22 @@ func TestClose_PendingBesideFunction(t *testing.T) {
 		r.requireKeys("a", 0)
 	})
 }
+
+// When the functions have returned, Close does not wait for a key that it cannot release.
+func TestClose_AbandonedBesideFunction(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{TTL: time.Hour}, func(t *testing.T, r *rig) {
+		lock := r.mustLock(r.Manager, "a", jobToken)
+		time.AfterFunc(100*time.Millisecond, r.startWork("prompt"))
+		synctest.Wait()
+		failWith := func(line string) {
+			each([]string{"evalsha", "get"}, func(command string) { r.nodes[0].FailWith(command, line) })
+		}
+		failWith("BUSY a script is running")
+		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
+		time.AfterFunc(50*time.Millisecond, func() { failWith("") })
+		start := time.Now()
+		require.ErrorContains(t, r.Close(withTimeout(t, time.Minute)), "caller-chosen token")
+		require.Between(t, "the time of Close", time.Since(start), 100*time.Millisecond, time.Second)
+	})
+}
