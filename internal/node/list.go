@@ -107,7 +107,9 @@ func (s *lockScan) addStrings(ctx context.Context, keys []string) error {
 		starts[i] = pipeline.GetRange(ctx, key, 0, randomDigits)
 	}
 	_, err := pipeline.Exec(ctx)
-	if _, isReply := errors.AsType[redis.Error](err); err != nil && !isReply {
+	_, isReply := errors.AsType[redis.Error](err)
+	fromSentinel := errors.Is(err, redis.Nil) // GETRANGE has no nil reply
+	if err != nil && !isReply || fromSentinel {
 		return err
 	}
 	for i, key := range keys {

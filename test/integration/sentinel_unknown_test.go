@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -53,6 +54,14 @@ var wrappingHooks = map[string]wrappingHook{
 	"own text":    func(err error) error { return opaqueError{fmt.Errorf("hook: %w", opaqueError{err})} },
 }
 
+// forgetMaster removes the master from all Sentinels, and closes the connections of its clients.
+func forgetMaster(ctx context.Context, s *servers.Sentinels) (err error) {
+	for _, sentinel := range s.Servers {
+		err = errors.Join(err, sentinel.Client.Do(ctx, "SENTINEL", "REMOVE", "leader").Err())
+	}
+	return errors.Join(err, s.Groups[0].Servers[0].Client.ClientKillByFilter(ctx, "TYPE", "normal").Err())
+}
+
 // If the Sentinels of a failover client have forgotten the master, their nil reply is an outage, and does not pass for
 // the master's. A wrapped nil reply of the master stays a reply.
 func TestSentinel_ForgottenMaster(t *testing.T) {
@@ -71,10 +80,7 @@ func TestSentinel_ForgottenMaster(t *testing.T) {
 			_, err := m.TryLock(ctx, "job")
 			require.ErrorIs(t, err, redlock.ErrTaken)
 
-			for _, sentinel := range s.Servers {
-				require.NoError(t, sentinel.Client.Do(ctx, "SENTINEL", "REMOVE", "leader").Err())
-			}
-			require.NoError(t, master.Client.ClientKillByFilter(ctx, "TYPE", "normal").Err())
+			require.NoError(t, forgetMaster(ctx, s))
 			for _, call := range []func() error{
 				func() error { _, err := m.Inspect(ctx, "job"); return err },
 				func() error { return m.ForceUnlock(ctx, "job") },
@@ -112,6 +118,48 @@ func TestSentinel_MistypedMaster(t *testing.T) {
 			client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "laeder", SentinelAddrs: s.Addrs()})
 			client.AddHook(hook)
 			err := openDefault(t, borrow(t, client)).Ping(t.Context())
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.ErrorContains(t, err, unknownMaster)
+		})
+	}
+}
+
+// A beforeHook calls its function before each command or pipeline, with the name of the first command.
+type beforeHook func(name string)
+
+func (beforeHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h beforeHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		h(cmd.Name())
+		return next(ctx, cmd)
+	}
+}
+
+func (h beforeHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		h(cmds[0].Name())
+		return next(ctx, cmds)
+	}
+}
+
+// List has that cause too if the Sentinels forget the master during its scan.
+func TestSentinel_ForgottenDuringScan(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"scan", "getrange"} {
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			s := servers.StartSentinels(t, servers.Default, servers.SentinelOptions{Master: servers.Options{Young: true}})
+			require.NoError(t, s.Groups[0].Servers[0].Client.Set(t.Context(), "job", "token", 0).Err())
+			client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "leader", SentinelAddrs: s.Addrs()})
+			forget := sync.OnceValue(func() error { return forgetMaster(t.Context(), s) })
+			client.AddHook(beforeHook(func(name string) {
+				if name == command {
+					_ = forget() // checked below
+				}
+			}))
+			_, err := openDefault(t, borrow(t, client)).List(t.Context(), "")
+			require.NoError(t, forget())
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 			require.ErrorContains(t, err, unknownMaster)
 		})
