@@ -239,7 +239,7 @@ func (s server) persistence(cfg redlock.Config) verdict {
 	const checkDisk = "check the server's disk and log"
 	fix := "set appendfsync always " + applySetting
 	if s.info["aof_enabled"] == "0" {
-		fix = "first run CONFIG SET appendonly yes and " + await + "; then " + fix
+		fix = "first run CONFIG SET appendonly yes and " + await + "; do that on any replicas too; then " + fix
 	}
 	var orGuard string
 	alternative := "; on a hosted service, choose synchronous durable writes in the provider's settings " +
