@@ -30,7 +30,7 @@ func TestPersistence_ExistingData(t *testing.T) {
 	require.Equal(t, "blocks in the section", len(blocks), 2)
 	commands := strings.Split(blocks[0].Text, "\n")
 	isOther := func(span string) bool { return !strings.HasPrefix(span, "aof_") }
-	awaited := slices.DeleteFunc(pages.Spans(steps.Prose()), isOther)
+	awaited := slices.Compact(slices.Sorted(slices.Values(slices.DeleteFunc(pages.Spans(steps.Prose()), isOther))))
 	require.Equal(t, "awaited fields", len(awaited), 4)
 	const endSnapshots = `CONFIG SET save ""`
 	require.Equal(t, "the prose has "+endSnapshots, slices.Contains(pages.Spans(steps.Prose()), endSnapshots), true)
