@@ -1,13 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -57,8 +55,5 @@ func readText(path string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is larger than 1 MiB", path)
 	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
-	if !utf8.Valid(data) && bytes.Contains(text, []byte("\ufffd")) { // it stands for what could not be converted
-		return nil, fmt.Errorf("%s is not valid UTF-16; save it as UTF-8", path)
-	}
 	return text, err
 }

@@ -185,7 +185,6 @@ func TestInput_YAML(t *testing.T) {
 		nodes + "key_prefix: $app":                              "key_prefix: contains a variable",
 		nodes + "key_prefix: '{{ app }}'":                       "key_prefix: contains a variable",
 		nodes + "key_prefix: |\n  lock\n":                       "key_prefix: contains an invisible",
-		"\xff\xfea\x00:\x00 \x00b\x00c":                         "not valid UTF-16",
 		nodes + "key_prefix: caf\xe9\n":                         "UTF-8",
 		"\ufeff" + nodes + "key_prefix: caf\xe9\n":              "UTF-8",
 	} {
