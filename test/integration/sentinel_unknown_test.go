@@ -74,7 +74,7 @@ func TestSentinel_ForgottenMaster(t *testing.T) {
 			master := s.Groups[0].Servers[0]
 			client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "leader", SentinelAddrs: s.Addrs()})
 			client.AddHook(hook)
-			m := openDefault(t, borrow(t, client))
+			m := open(t, borrow(t, client))
 			lock := acquire(t, m, "job", redlock.WithTTL(longTTL))
 			require.NoError(t, lock.Detach())
 			_, err := m.TryLock(ctx, "job")
@@ -117,7 +117,7 @@ func TestSentinel_MistypedMaster(t *testing.T) {
 			t.Parallel()
 			client := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "laeder", SentinelAddrs: s.Addrs()})
 			client.AddHook(hook)
-			err := openDefault(t, borrow(t, client)).Ping(t.Context())
+			err := open(t, borrow(t, client)).Ping(t.Context()) // go-redis retries for 1.8s, close to the default timeout
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 			require.ErrorContains(t, err, unknownMaster)
 		})
@@ -158,7 +158,7 @@ func TestSentinel_ForgottenDuringScan(t *testing.T) {
 					_ = forget() // checked below
 				}
 			}))
-			_, err := openDefault(t, borrow(t, client)).List(t.Context(), "")
+			_, err := open(t, borrow(t, client)).List(t.Context(), "")
 			require.NoError(t, forget())
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 			require.ErrorContains(t, err, unknownMaster)
