@@ -205,4 +205,4 @@ func (m *Manager) deleteAll(ctx context.Context, keys []string, failures *vote.F
 }
 
 // mayBeData reports whether a read has found a value that could be deleted, and that this library has not generated.
-func mayBeData(r *node.Result) bool { return r.Exists && r.Unreadable == nil && !node.IsOurs(r.Token) }
+func mayBeData(r *node.Result) bool { return r.Foreign() && r.Unreadable == nil }

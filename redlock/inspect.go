@@ -58,6 +58,7 @@ func (m *Manager) newState(resource string, keys vote.Votes) State {
 		n := &state.Nodes[i]
 		n.Node = m.quorum.Nodes[i].Name()
 		n.Err = cmp.Or(m.explain(i, key.Err), key.Unreadable)
+		n.Foreign = key.Foreign()
 		if !key.Exists || n.Err != nil {
 			continue
 		}
@@ -149,6 +150,10 @@ type NodeState struct {
 	Remaining time.Duration // negative if the key does not expire
 	Err       error         // why the node did not reply, or why the key could not be read
 	Shared    bool          `json:",omitempty"` // readers hold the key
+
+	// Foreign means that this library has not generated the key's value. It may be a token from [WithToken], the lock
+	// of another library, or the application's data. It is also set if Err says that the value cannot be read.
+	Foreign bool `json:",omitempty"`
 }
 
 // These types have no methods, so that printing them does not recurse.

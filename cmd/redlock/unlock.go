@@ -56,11 +56,8 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 	return cmd
 }
 
-// mayBeData reports whether a node has a value that the library has not generated. That value may be empty.
-func mayBeData(n redlock.NodeState) bool {
-	exists := n.Token != "" || n.Remaining != 0
-	return exists && n.Owner == "" && !n.Shared
-}
+// mayBeData reports whether a node has a value that could be deleted, and that the library has not generated.
+func mayBeData(n redlock.NodeState) bool { return n.Foreign && n.Err == nil }
 
 // hasKey reports whether there is anything to release, even on a minority of the nodes.
 func hasKey(state redlock.State) bool {

@@ -121,7 +121,7 @@ func (s *lockScan) addStrings(ctx context.Context, keys []string) error {
 }
 
 func (s *lockScan) addString(key string, start *redis.StringCmd) error {
-	ours := IsOurs(start.Val()) || jobmark.IsGocron(key)
+	ours := isOurs(start.Val()) || jobmark.IsGocron(key)
 	_, known := s.found.Keys[key]
 	var err error
 	if start.Err() != nil {

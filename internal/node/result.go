@@ -47,6 +47,12 @@ type Result struct {
 // Holds reports whether a read found token in the key.
 func (r *Result) Holds(token string) bool { return r.Exists && r.Unreadable == nil && r.Token == token }
 
+// Foreign reports whether the key has a value that this library has not generated. It may be a caller-chosen token,
+// the lock of another library, or the application's data.
+func (r *Result) Foreign() bool {
+	return r.Unreadable != nil || r.Exists && !isOurs(r.Token) && r.Token != WriterWaits
+}
+
 // InGrace reports whether the node has not voted on an acquire because of its grace period.
 func (r *Result) InGrace() bool { return errors.Is(r.Err, grace.Err) }
 

@@ -59,9 +59,8 @@ func Owner(token string) (owner string, generated bool) {
 	return owner, true
 }
 
-// IsOurs reports whether a value, or its start, is a generated token or the readers' marker. Any other value
-// may be the application's data.
-func IsOurs(value string) bool {
+// isOurs reports whether a value, or its start, is a generated token or the readers' marker.
+func isOurs(value string) bool {
 	_, generated := Owner(value)
 	return generated || value == ReadersMarker
 }
