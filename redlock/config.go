@@ -105,7 +105,7 @@ type Config struct {
 	RestartGuard time.Duration
 
 	// ConfigKeys lets [New] refuse a setting that a decoder has dropped. It is not for use by programs.
-	settings.ConfigKeys `mapstructure:",squash" koanf:",squash" yaml:",inline"`
+	settings.ConfigKeys `mapstructure:",squash" koanf:",squash" yaml:",inline" ignored:"true"`
 }
 
 // withDefaults validates c and returns a copy with the defaults filled in. NodeTimeout and
@@ -124,9 +124,9 @@ func (c Config) withDefaults() (Config, error) {
 	c.Nodes = nodesOf(nodes)
 	c.TTL = cmp.Or(c.TTL, 10*time.Second)
 	c.NodeTimeout = min(c.NodeTimeout, maxNodeTimeout)
-	c.RetryDelayMin = cmp.Or(c.RetryDelayMin, 100*time.Millisecond)
-	c.RetryDelayMax = cmp.Or(c.RetryDelayMax, 300*time.Millisecond)
-	c.DriftFactor = cmp.Or(c.DriftFactor, 0.01)
+	c.RetryDelayMin = cmp.Or(c.RetryDelayMin, settings.DefaultRetryDelayMin)
+	c.RetryDelayMax = cmp.Or(c.RetryDelayMax, settings.DefaultRetryDelayMax)
+	c.DriftFactor = cmp.Or(c.DriftFactor, settings.DefaultDriftFactor)
 	if c.Owner == "" {
 		host, _ := os.Hostname()
 		c.Owner = fmt.Sprintf("%.200s:%d", cmp.Or(host, "unknown"), os.Getpid())

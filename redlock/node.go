@@ -146,7 +146,7 @@ type Node struct {
 	ImplicitHost bool
 
 	// NodeKeys lets [New] refuse a setting that a decoder has dropped. It is not for use by programs.
-	settings.NodeKeys `mapstructure:",squash" koanf:",squash" yaml:",inline"`
+	settings.NodeKeys `mapstructure:",squash" koanf:",squash" yaml:",inline" ignored:"true"`
 }
 
 // Addr returns the Node at host and port. Write an IPv6 host without brackets.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/vote"
 )
 
@@ -11,7 +12,7 @@ import (
 // of a round, and the transports those of a connection.
 
 const (
-	defaultConnectTimeout = 2 * time.Second
+	defaultConnectTimeout = settings.DefaultConnectTimeout
 	maxReplicaWait        = 500 * time.Millisecond
 	maxAdvisoryWait       = time.Second
 

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
 )
 
 // A decoder that fills a struct by itself finds no field for a key such as key_prefix, and drops it. The types here are
@@ -60,24 +62,64 @@ type secret string
 // GoString implements [fmt.GoStringer].
 func (secret) GoString() string { return `""` }
 
+// The defaults of the settings that a decoder can drop, unless they are zero.
+const (
+	DefaultRetryDelayMin  = 100 * time.Millisecond
+	DefaultRetryDelayMax  = 300 * time.Millisecond
+	DefaultDriftFactor    = 0.01
+	DefaultConnectTimeout = 2 * time.Second
+)
+
+var defaults = map[string]any{
+	"retry_delay_min": DefaultRetryDelayMin, "retry_delay_max": DefaultRetryDelayMax,
+	"drift_factor": DefaultDriftFactor, "timeout": DefaultConnectTimeout,
+}
+
 // CheckDropped returns an error for the first setting in keys that is not in force in places.
 func CheckDropped[K ConfigKeys | NodeKeys](keys K, field string, places map[string]any) error {
 	for f, value := range reflect.ValueOf(keys).Fields() {
-		key := cmp.Or(strings.ToLower(f.Tag.Get("env")), f.Tag.Get("mapstructure"))
+		variable := f.Tag.Get("env")
+		key := cmp.Or(strings.ToLower(variable), f.Tag.Get("mapstructure"))
 		if !value.IsZero() && !inForce(key, fmt.Sprint(value), reflect.ValueOf(places[key]).Elem()) {
-			return errorf(joinField(field, key), "your decoder has dropped this setting; remove it to run without it, "+
-				`or pass the settings through encoding/json (see "Other decoders" in docs/configuration.md)`)
+			return errorf(joinField(field, key), `%s (see "Other decoders" in docs/configuration.md)`, advice(key, variable))
 		}
 	}
 	return nil
 }
+
+// advice returns what to do about a dropped setting. variable is empty unless it comes from the environment.
+func advice(key, variable string) string {
+	text := "your decoder has dropped this setting; pass the settings through encoding/json"
+	if variable != "" {
+		text = "your decoder has dropped the variable " + variable + ", which may have a prefix; read it into a field of " +
+			"your own, or if it is meant for something else, give this field's variables a prefix"
+	}
+	if variable == "" && !protectsSecrets(key) {
+		text += ", or remove it to run without it"
+	}
+	if key == "key_prefix" {
+		text += "; all processes must stop before a key prefix takes effect, or there are two holders"
+	}
+	return text
+}
+
+var protectsSecrets = regexp.MustCompile(`ssl|tls|skip_verify|password`).MatchString
 
 // inForce reports whether a dropped value is the default, or the program seems to have applied it in another way.
 func inForce(key, dropped string, actual reflect.Value) bool {
 	if key == "key_prefix" { // the program's own default would give two holders
 		return strings.Contains(actual.String(), dropped)
 	}
-	return !actual.IsZero() || slices.Contains([]string{"", "0", "0s", "false"}, strings.ToLower(dropped))
+	parsed := reflect.New(actual.Type())
+	err := Read(map[string]any{key: dropped}, map[string]any{key: parsed.Interface()})
+	dropped = strings.ToLower(dropped)
+	isZero := slices.Contains([]string{"", "0", "false"}, dropped) || err == nil && parsed.Elem().IsZero()
+	if key == "restart_guard" { // a shorter guard of the program's own would give two holders
+		return isZero || err == nil && parsed.Elem().Int() <= actual.Int()
+	}
+	isDefault := parsed.Elem().Interface() == defaults[key] ||
+		key == "ssl_cert_reqs" && strings.HasSuffix(dropped, "required")
+	return !actual.IsZero() || isZero || isDefault
 }
 
 // rejectDropped is [CheckDropped] for a node that was given as a struct. A TLSConfig stands for all TLS options.

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	burntsushi "github.com/BurntSushi/toml"
 	"github.com/caarlos0/env/v11"
+	"github.com/kelseyhightower/envconfig"
 	koanfjson "github.com/knadh/koanf/parsers/json"
 	"github.com/knadh/koanf/providers/rawbytes"
 	"github.com/knadh/koanf/v2"
@@ -96,13 +98,55 @@ func TestLoaders_Accepted(t *testing.T) {
 			var cfg redlock.Config
 			require.NoError(t, load(dict{
 				"keyprefix": "lock:", "key_prefix": "lock:", "restart_guard": 0, "auto_renew": false,
-				"nodes": []dict{{"host": "a", "tls": true, "ssl": true}, {"host": "b", "ssl": false}, {"host": "c"}},
+				"retry_delay_min": "100ms", "retry_delay_max": 0.3, "drift_factor": 0.01, "node_timeout": "0ms",
+				"nodes": []dict{
+					{"host": "a", "tls": true, "ssl": true}, {"host": "b", "ssl": false},
+					{"host": "c", "timeout": 2, "ssl_cert_reqs": "required"},
+				},
 			}, &cfg))
 			require.Equal(t, "KeyPrefix", cfg.KeyPrefix, "lock:")
 			require.Equal(t, "TLS", cfg.Nodes[0].TLS, true)
 			openManager(t, cfg)
 		})
 	}
+}
+
+// The error warns that a prefix needs a stop, and does not offer to remove what protects a secret.
+func TestLoaders_Advice(t *testing.T) {
+	t.Parallel()
+	load := loaders["viper"]
+	require.ErrorContains(t, newLoaded(t, load, dict{"key_prefix": "a:"}), "all processes must stop")
+	for key, removable := range map[string]bool{
+		"ssl": false, "ssl_ca_certs": false, "tls_server_name": false, "sentinel_tls": false, "sentinel_password": false,
+		"client_name": true,
+	} {
+		err := newLoaded(t, load, dict{"nodes": []dict{{"host": "a", key: "true"}}})
+		require.Equal(t, "removal is offered by "+err.Error(), strings.Contains(err.Error(), "remove it"), removable)
+	}
+}
+
+// A dropped guard is an error if it is longer than the program's own.
+func TestLoaders_Guard(t *testing.T) {
+	t.Parallel()
+	for dropped, refused := range map[any]bool{"1m": true, 31: true, 60000: true, "30s": false, 20: false, 0: false} {
+		cfg := redlock.Config{RestartGuard: 30 * time.Second}
+		require.NoError(t, loaders["viper"](dict{"restart_guard": dropped}, &cfg))
+		_, err := redlock.New(cfg)
+		require.Equal(t, fmt.Sprint("a guard of ", dropped, " is refused"), err != nil, refused)
+	}
+}
+
+// The fields that catch dropped settings stay out of envconfig's usage text.
+func TestLoaders_Usage(t *testing.T) {
+	t.Parallel()
+	var app struct {
+		Locks redlock.Config
+		Redis redlock.Node
+	}
+	var usage strings.Builder
+	require.NoError(t, envconfig.Usagef("app", &app, &usage, envconfig.DefaultListFormat))
+	require.Equal(t, "the usage has KEYPREFIX", strings.Contains(usage.String(), "APP_LOCKS_KEYPREFIX"), true)
+	require.Equal(t, "the usage has DROPPED", strings.Contains(usage.String(), "DROPPED"), false)
 }
 
 // The manual's remedy works with each loader.
@@ -153,7 +197,7 @@ func TestLoaders_Environment(t *testing.T) {
 	}
 	for key, value := range map[string]string{"nodes": "redis://:hush@a", "key_prefix": "a:", "restart_guard": "30s"} {
 		err := open(false, map[string]string{"LOCKS_" + strings.ToUpper(key): value})
-		requirelock.ConfigError(t, err, key, "Other decoders")
+		requirelock.ConfigError(t, err, key, "the variable "+strings.ToUpper(key), "variables a prefix", "Other decoders")
 	}
 	requirelock.ConfigError(t, open(true, map[string]string{"REDIS_HOST": "a", "REDIS_SSL": "true"}), "nodes[0].ssl")
 	require.NoError(t, open(true, map[string]string{"REDIS_HOST": "a", "REDIS_SSL": "false", "LOCKS_KEY_PREFIX": "lock:"}))
