@@ -26,7 +26,7 @@ func (r *rig) startWork(resource string, opts ...redlock.LockOption) (release fu
 }
 
 // Close leaves the key of a function that does not return, names it, and waits no longer than for the nodes or than
-// the lock lasts. It releases the other locks at once.
+// WithMaxHold allows. It releases the other locks at once.
 func TestClose_FunctionRunsOn(t *testing.T) {
 	t.Parallel()
 	type row struct {
@@ -35,9 +35,12 @@ func TestClose_FunctionRunsOn(t *testing.T) {
 		fate           string
 	}
 	forEachCase(t, 3, redlock.Config{}, map[string]row{
-		"default":         {nil, 0, 1200 * time.Millisecond, "left to expire"},
-		"done already":    {nil, -1, 250 * time.Millisecond, "left to expire"},
-		"long deadline":   {nil, time.Hour, 9898 * time.Millisecond, "left to expire"},
+		"default":       {nil, 0, 1200 * time.Millisecond, "left to expire"},
+		"done already":  {nil, -1, 250 * time.Millisecond, "left to expire"},
+		"long deadline": {nil, time.Minute, time.Minute, "left to expire"},
+		"WithMaxHold": {
+			[]redlock.LockOption{redlock.WithMaxHold(25 * time.Second)}, time.Hour, 25 * time.Second, "expire",
+		},
 		"reader":          {[]redlock.LockOption{redlock.WithShared()}, 0, 1200 * time.Millisecond, "left to expire"},
 		"no expiry":       {[]redlock.LockOption{redlock.WithNoExpiry()}, time.Minute, time.Minute, "ForceUnlock"},
 		"permanent token": {permanentJob, 0, 1200 * time.Millisecond, "ForceUnlock"},
@@ -56,6 +59,40 @@ func TestClose_FunctionRunsOn(t *testing.T) {
 		require.ErrorContains(t, <-closed, `["a"]`, row.fate)
 		require.Equal(t, "the time of Close", time.Since(start), row.wait)
 		r.requireKeys("a", 3)
+	})
+}
+
+// A function that ignores its context for two TTLs keeps others out until it returns, although its lock has ended.
+func TestClose_KeepsKeys(t *testing.T) {
+	t.Parallel()
+	forEachKind(t, 3, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+		const stopping = 21 * time.Second
+		time.AfterFunc(stopping, r.startWork("a", opts...))
+		synctest.Wait()
+		lock, start, closed := r.Held()[0], time.Now(), make(chan error, 1)
+		go func() { closed <- r.Close(withTimeout(t, 30*time.Second)) }()
+		synctest.Wait()
+		require.ErrorIs(t, lock.Err(), redlock.ErrReleased)
+		_, err := r.newManager(redlock.Config{}).Lock(t.Context(), lock.Resource())
+		require.NoError(t, err)
+		require.Between(t, "the rival's wait", time.Since(start), stopping, stopping+graceRetry)
+		require.NoError(t, <-closed)
+	})
+}
+
+// Close retries a failed renewal, and gives up when the keys have expired.
+func TestClose_RenewalFails(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		r.startWork("a")
+		synctest.Wait()
+		failAt := func(d time.Duration, line string) { time.AfterFunc(d, func() { r.nodes[0].FailWith("evalsha", line) }) }
+		failAt(time.Second, "BUSY a script is running")
+		failAt(8*time.Second, "")
+		failAt(20*time.Second, "BUSY a script is running")
+		start := time.Now()
+		require.ErrorIs(t, r.Close(withTimeout(t, time.Hour)), redlock.ErrExpired)
+		require.Between(t, "the time of Close", time.Since(start), 26*time.Second, 30*time.Second)
 	})
 }
 
@@ -153,5 +190,20 @@ func TestClose_AbandonedBesideFunction(t *testing.T) {
 		start := time.Now()
 		require.ErrorContains(t, r.Close(withTimeout(t, time.Minute)), "caller-chosen token")
 		require.Between(t, "the time of Close", time.Since(start), 100*time.Millisecond, time.Second)
+	})
+}
+
+// A function that calls Unlock after Close has ended its lock is still running.
+func TestClose_UnlockInFunction(t *testing.T) {
+	t.Parallel()
+	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		_ = r.Do(t.Context(), "a", func(ctx context.Context, lock *redlock.Lock) error {
+			go func() { _ = r.Close(t.Context()) }()
+			<-ctx.Done()
+			require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrClosed)
+			faketime.Advance(time.Second)
+			r.requireKeys("a", 1)
+			return nil
+		})
 	})
 }

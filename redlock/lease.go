@@ -182,7 +182,6 @@ type activity uint8
 const (
 	extending activity = 1 << iota // Extend, ExtendBy or a renewal
 	releasing
-	working // the function of Do or of a recipe
 )
 
 // tryBegin starts an activity and returns nil. If it is already in progress, tryBegin returns a
