@@ -72,3 +72,29 @@ func TestDoAll_LargeGroup(t *testing.T) {
 
 // DoAll calls its function as Manager.Do does.
 func TestDoAll_Callback(t *testing.T) { testCallback(t, inGroup) }
+
+// Until the function begins, Close releases a group at once, even from the hook of one of its locks.
+func TestDoAll_CloseInHook(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		var m *redlock.Manager
+		m = n.start(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Acquired: func(e redlock.LockEvent) {
+			if e.Resource == "b" {
+				require.NoError(t, m.Close(timeout(t, time.Minute)))
+			}
+		}})).m
+		require.ErrorIs(t, inGroup(t.Context(), m, fail, redlock.WithWait(0)), redlock.ErrClosed)
+		n.wantKeys("")
+	})
+}
+
+// The wait for a grace period counts toward the wait for the holder.
+func TestDoAll_WaitAfterGrace(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const wait = 3500 * time.Millisecond
+		n.hold("a")
+		n.each((*fakeredis.Node).Start)
+		start := time.Now()
+		require.ErrorIs(t, inGroup(t.Context(), n.manager(), fail, redlock.WithWait(wait)), redlock.ErrTaken)
+		require.Between(t, "the wait", time.Since(start), wait, wait+10*roundTrip)
+	})
+}

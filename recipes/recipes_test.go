@@ -211,3 +211,32 @@ func TestRecipes_Close(t *testing.T) {
 		require.Equal(t, "the delay of the cancellation", canceledAt.Sub(start), 0)
 	})
 }
+
+// A positive wait or a deadline ends the wait for a grace period, with an error that names it. A scheduled run outlasts
+// the period.
+func TestRecipes_GracePeriod(t *testing.T) {
+	const limit = 200 * time.Millisecond
+	tryPermit := func(ctx context.Context, m *redlock.Manager, _ job, opts ...redlock.LockOption) error {
+		s, _ := recipes.NewSemaphore(m, "s", 2)
+		return errOf(s.TryAcquire(ctx, opts...))
+	}
+	for _, onClients := range []bool{false, true} {
+		limited := map[string]recipe{"DoAll": inGroup, "TryAcquire": tryPermit}
+		simulateEach(t, limited, func(t *testing.T, n *network, run recipe) {
+			n.onClients = onClients
+			n.each((*fakeredis.Node).StartEmpty)
+			m, start := n.manager(), time.Now()
+			require.ErrorContains(t, run(t.Context(), m, fail, redlock.WithWait(limit)), "has just started")
+			require.Between(t, "the wait", time.Since(start), limit, limit+2*roundTrip)
+			err := run(timeout(t, limit), m, fail)
+			require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrNoQuorum)
+			require.ErrorContains(t, err, "has just started")
+		})
+		scheduled := map[string]recipe{"Job": forKey, "Once": onceAnHour}
+		simulateEach(t, scheduled, func(t *testing.T, n *network, run recipe) {
+			n.onClients = onClients
+			n.each((*fakeredis.Node).StartEmpty)
+			require.ErrorIs(t, run(t.Context(), n.manager(), fail, redlock.WithWait(limit)), errJob)
+		})
+	}
+}

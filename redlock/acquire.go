@@ -63,9 +63,9 @@ func (m *Manager) acquire(
 
 // try implements TryLock.
 func (a *acquisition) try(ctx context.Context) (*Lock, error) {
-	switch holder := a.m.enclosingLock(ctx, a.opts.key); {
-	case holder != nil && a.opts.permits == 0 && (a.opts.shared || holder.record.Shared):
-		return nil, errReentered // a second reader would succeed only while no writer waits
+	switch {
+	case a.reenters(ctx):
+		return nil, errReentered
 	case a.opts.noBarging && a.m.waiters.Contended(a.opts.queue()):
 		return nil, fmt.Errorf("%w: others are waiting for it", ErrTaken)
 	case a.opts.permits > 0:

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/failure"
@@ -82,7 +84,7 @@ func (r *runner) firstContact(ctx context.Context, m *redlock.Manager) error {
 // if connecting takes longer than that.
 func (r *runner) within(ctx context.Context, m *redlock.Manager, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
-	first := m.Do(ctx, r.name, r.execute, r.flags.lockOptions(redlock.WithWait(0))...)
+	first := r.tryOnce(ctx, m, limit)
 	left := time.Until(deadline)
 	if r.outcome != nil || left <= 0 {
 		return first
@@ -94,4 +96,16 @@ func (r *runner) within(ctx context.Context, m *redlock.Manager, limit time.Dura
 	}
 	r.endedInFailover = failure.IsContended(first) && failure.Classify(err) == failure.Suspect
 	return err
+}
+
+// tryOnce is like Do with a wait of 0, except that a positive limit ends the wait for a grace period.
+func (r *runner) tryOnce(ctx context.Context, m *redlock.Manager, limit time.Duration) error {
+	lock, err := m.TryLock(ctx, r.name, r.flags.lockOptions(redlock.WithWait(limit), redlock.WithAutoRenew())...)
+	if err != nil {
+		return err
+	}
+	if err := lock.Err(); err != nil {
+		return fmt.Errorf("the lock has ended before the command started: %w", err)
+	}
+	return cmp.Or(r.execute(lock.Context(ctx), lock), lock.Unlock(ctx))
 }

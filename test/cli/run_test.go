@@ -3,8 +3,10 @@
 package cli_test
 
 import (
+	"bytes"
 	"fmt"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/internal/loopback"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -274,4 +277,21 @@ func TestRun_NodeRejects(t *testing.T) {
 		verbose.send("\n")
 		require.Equal(t, "warnings", strings.Count(verbose.wait(0), "warning"), 2)
 	}
+}
+
+// A positive -w limits the wait for a grace period, which a scheduled run outlasts.
+func TestRun_GracePeriod(t *testing.T) {
+	b := newBed(t, 0)
+	s := b.addYoung(servers.Options{})
+	p := proxy.Start(t, s.Addr)
+	uptime := regexp.MustCompile(`uptime_in_seconds:(\d+)`)
+	p.Handle(func(m proxy.Message) proxy.Action { // the server is young for each process, however late that starts
+		if match := uptime.FindSubmatch(m.Raw); match != nil {
+			copy(match[1], bytes.Repeat([]byte("0"), len(match[1])))
+		}
+		return proxy.Pass
+	})
+	b.nodes = "redis://" + p.Addr
+	b.run("redlock run -w 0.5 job -- true", 69, "has just started")
+	b.run("redlock run -w 0.5 --every 1h job -- echo ran", 0, "ran")
 }
