@@ -216,7 +216,8 @@ func (c lossyConn) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	requests := 1 + bytes.Count(p, []byte("\r\n*")) // a write can hold several
-	c.in.f.requests.Add(int64(requests - bytes.Count(p, []byte("\nHELLO\r"))))
+	heartbeats := bytes.Count(p, []byte("\nINFO\r")) + bytes.Count(p, []byte("\nHELLO\r"))
+	c.in.f.requests.Add(int64(requests - heartbeats))
 	return c.Conn.Write(p)
 }
 

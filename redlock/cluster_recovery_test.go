@@ -188,6 +188,15 @@ var clusterEvents = map[string]func(c *clusterRig){
 	},
 }
 
+// clusterGrace has the grace periods that follow the events.
+var clusterGrace = map[string]time.Duration{
+	"restart":          maxClusterGrace,
+	"planned-failover": failoverGrace,
+	"killed-master":    failoverGrace,
+	"frozen-master":    failoverGrace,
+	"moved-name":       failoverGrace,
+}
+
 // limitSlotMaps makes the members of a removed shard refuse to send their empty slot map after n times. The
 // application's client asks a member at random, so nothing else limits how often in a row it gets that map.
 func limitSlotMaps(removed *fakeredis.Shard, n int32) {
@@ -220,7 +229,7 @@ func TestCluster_Recovery(t *testing.T) {
 			if usualKind && name != "moved-name" && name != "scaled-in" {
 				continue
 			}
-			limit := recoveryTime
+			limit := recoveryTime + clusterGrace[name]
 			if kind.client && name == "frozen-master" { // the client may be loading its slot map from that master
 				limit += defaultReadTimeout
 			}
@@ -245,12 +254,13 @@ func TestCluster_OmittedSlots(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := newClusterRig(t, clusterKinds[kind])
 					c.OmitSlotsAfterFailover()
+					limit := recoveryTime + clusterGrace[event]
 					// For a key without a master, go-redis pings another one under our mutex, which stops fake time.
 					for _, shard := range c.Shards() {
 						shard.Master().SetDelay(0, 0)
 						shard.Replica().SetDelay(0, 0)
 					}
-					requireRecovery(t, c.net, c.newManagerVia, recoveryTime, func() { clusterEvents[event](c) })
+					requireRecovery(t, c.net, c.newManagerVia, limit, func() { clusterEvents[event](c) })
 				})
 			})
 		}

@@ -100,7 +100,7 @@ type Config struct {
 	// All processes that share locks need the same value. A new deployment waits for it once, or
 	// calls [Manager.Admit]. It is not supported on a Redis Cluster.
 	//
-	// The default is no guard. Such a node then has a grace period of 2 to 3s, in which the locks that it has lost
+	// The default is no guard. Such a node then has a grace period of 2 to 5s, in which the locks that it has lost
 	// end early. Set a guard if a holder needs its whole TTL.
 	RestartGuard time.Duration
 

@@ -28,7 +28,7 @@
 // # Limits
 //
 // A lock is a lease: it expires unless it is renewed. A restart or a failover can end it early. The new server then
-// has a grace period of 2 to 3 seconds, in which acquisitions wait and the holders learn what it has lost.
+// has a grace period of a few seconds, in which acquisitions wait and the holders learn what it has lost.
 //
 // There can be two holders if one of them is paused beyond the expiry, if a clock jumps, or after a loss of data that
 // the grace period does not cover.

@@ -65,7 +65,7 @@ func TestEligibility_NoRunID(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
 	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Deny("info")
+		r.nodes[0].SetRunID("")
 		for range 3 {
 			r.connect()
 			r.nodes[0].KillClients()

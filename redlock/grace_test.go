@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
@@ -252,6 +254,44 @@ func TestGrace_CrashLoop(t *testing.T) {
 	})
 }
 
+// Callers that wait for two young nodes leave the third alone, and all of them succeed.
+func TestGrace_NoFlood(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		const callers = 500
+		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
+		r.connect()
+		var calls errgroup.Group
+		for i := range callers {
+			calls.Go(func() error { return r.Do(t.Context(), fmt.Sprint(i), noWork) })
+		}
+		faketime.Advance(graceRetry / 2)
+		before := r.nodes[2].Received()
+		faketime.Advance(maxGrace - graceRetry)
+		require.Between(t, "commands during the wait", r.nodes[2].Received()-before, 0, 12) // for heartbeats
+		require.NoError(t, calls.Wait())
+	})
+}
+
+// The log has one line for each period that withholds an acquire, and none for the others.
+func TestGrace_Log(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		var log strings.Builder
+		m := r.newManager(r.config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		for i, acquires := range []bool{true, false, true} {
+			r.nodes[0].Start()
+			if !acquires {
+				faketime.Advance(2 * maxGrace)
+				require.NoError(t, m.Ping(t.Context()))
+				faketime.Advance(2 * maxGrace)
+			}
+			r.timeLock(m)
+			require.Equal(t, "lines", strings.Count(log.String(), "node is in its grace period"), i/2+1)
+		}
+	})
+}
+
 // A quorum with one young node does not pause, and repairs each new lock there at once.
 func TestGrace_Minority(t *testing.T) {
 	t.Parallel()
@@ -316,6 +356,27 @@ func TestGrace_Admit(t *testing.T) {
 	}
 }
 
+// Admit does not end the period of a server that restarts while it waits for another node.
+func TestGrace_RestartDuringAdmit(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{time.Second, 2500 * time.Millisecond} {
+		t.Run(fmt.Sprint(delay), func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				r.nodes[2].Blackhole(true)
+				admitted := make(chan error, 1)
+				go func() { admitted <- r.Admit(t.Context()) }()
+				faketime.Advance(delay)
+				each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
+				// An attempt can fail, if its ping meets another dead connection while the third node is silent.
+				start := time.Now()
+				require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(time.Minute)))
+				requireAtLeast(t, "the wait", time.Since(start), failoverGrace)
+				require.NoError(t, <-admitted)
+			})
+		})
+	}
+}
+
 // With a restart guard, an admitted server has no grace period.
 func TestGrace_Guard(t *testing.T) {
 	t.Parallel()
@@ -337,7 +398,7 @@ func TestGrace_LostLock(t *testing.T) {
 				faketime.Advance(999 * time.Millisecond) // gives the shortest period
 				each(r.nodes, (*fakeredis.Node).StartEmpty)
 				faketime.Advance(noticeTime)
-				requirelock.Ended(t, lock, redlock.ErrLost)
+				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 				r.requireKeys(lock.Resource(), 0)
 			})
 		})
@@ -354,7 +415,7 @@ func TestGrace_SilentRestart(t *testing.T) {
 			r.nodes[0].DropConnections()
 			r.nodes[0].StartEmpty()
 			faketime.Advance(failoverGrace)
-			requirelock.Ended(t, lock, redlock.ErrLost)
+			require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 		}
 	})
 }
@@ -370,7 +431,7 @@ func TestGrace_BareMajority(t *testing.T) {
 		faketime.Advance(graceRetry)
 		r.nodes[0].StartEmpty()
 		faketime.Advance(failoverGrace)
-		requirelock.Ended(t, lock, redlock.ErrLost)
+		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 		faketime.Advance(lock.TTL()) // the last key of a caller-chosen token is left to expire
 	})
 }
@@ -439,7 +500,7 @@ func TestGrace_CheckRepeated(t *testing.T) {
 		require.Equal(t, "Valid without an answer", lock.Valid(), true)
 		r.nodes[0].FailWith("evalsha", "")
 		faketime.Advance(time.Second + graceRetry)
-		requirelock.Ended(t, lock, redlock.ErrLost)
+		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 	})
 }
 
@@ -487,8 +548,24 @@ func TestGrace_VoteInFlight(t *testing.T) {
 	}
 }
 
-// A client's pool reconnects silently. A grant from the new server does not count, even if the pipeline began
-// right after an INFO, and then waited for that server.
+// A server that is replaced without having voted costs an acquire nothing. A voided attempt would take another round
+// trip, and its keys would refuse rivals although nobody holds the lock.
+func TestGrace_NonVoterReplaced(t *testing.T) {
+	t.Parallel()
+	onBothTransportsWith(t, 3, redlock.Config{NodeTimeout: 2 * time.Second}, func(t *testing.T, r *rig) {
+		r.connect()
+		faketime.Advance(time.Second)
+		const roundTrip = 1500 * time.Millisecond
+		r.nodes[1].SetDelay(0, roundTrip)
+		r.nodes[0].StartEmpty()
+		start := time.Now()
+		_, err := r.TryLock(t.Context(), "a")
+		require.NoError(t, err)
+		require.Equal(t, "the time", time.Since(start), roundTrip)
+	})
+}
+
+// A client's pool reconnects silently. A grant from the new server does not count, however recent the last INFO is.
 func TestGrace_SilentReconnect(t *testing.T) {
 	t.Parallel()
 	forEachCase(t, 1, redlock.Config{}, map[string]time.Duration{"INFO follows": time.Second, "INFO is recent": 0},
@@ -499,10 +576,8 @@ func TestGrace_SilentReconnect(t *testing.T) {
 			faketime.Advance(idle)
 			var restart sync.Once
 			client.AddHook(beforeEach(func(redis.Cmder) {
-				restart.Do(func() { // as if the pool had dialed, and another manager had loaded the scripts
-					faketime.Sleep(100 * time.Millisecond)
-					r.nodes[0].SetRunID("restarted")
-				})
+				// As if the pool had dialed, and another manager had loaded the scripts.
+				restart.Do(func() { r.nodes[0].SetRunID("restarted") })
 			}))
 			requireAtLeast(t, "the wait", r.timeLock(m), failoverGrace)
 		})
@@ -532,30 +607,32 @@ func TestGrace_PipelinesInFlight(t *testing.T) {
 	})
 }
 
-// Hooks see INFO once with an occasional lock, rarely with frequent ones, and once a second while one is held.
+// A client sees INFO server with each acquire, and the whole check once a second. By URI, only a held lock costs any.
 func TestGrace_InfoRate(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.setRoundTrip(100 * time.Microsecond)
-		infos := func(f func()) int {
-			faketime.Advance(time.Minute)
-			isOther := func(c fakeredis.Command) bool { return c.Name != "INFO" || c.Args[0] != "server" }
-			before := len(slices.DeleteFunc(r.nodes[0].Commands(), isOther))
-			f()
-			return len(slices.DeleteFunc(r.nodes[0].Commands(), isOther)) - before
-		}
-		require.Equal(t, "for one lock", infos(func() { r.timeLock(r.Manager); faketime.Advance(time.Minute) }), 1)
-		require.Between(t, "for 100 locks in 20ms", infos(func() {
-			for range 100 {
-				r.timeLock(r.Manager)
+	type rates struct{ oneLock, manyLocks, heldLock int }
+	test := func(want rates) func(*testing.T, *rig) {
+		return func(t *testing.T, r *rig) {
+			r.connect()
+			r.setRoundTrip(100 * time.Microsecond)
+			infos := func(f func()) int {
+				faketime.Advance(time.Minute + 100*time.Millisecond)
+				before := countCommands(r.nodes[0], "INFO")
+				f()
+				return countCommands(r.nodes[0], "INFO") - before
 			}
-		}), 1, 5)
-		require.Between(t, "for a lock of 10s", infos(func() {
-			r.mustLock(r.Manager, "a")
-			faketime.Advance(time.Minute)
-		}), 10, 11)
-	})
+			require.Equal(t, "for one lock", infos(func() { r.timeLock(r.Manager) }), want.oneLock)
+			require.Equal(t, "for 100 locks in 20ms", infos(func() {
+				for range 100 {
+					r.timeLock(r.Manager)
+				}
+			}), want.manyLocks)
+			r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+			require.Equal(t, "for a lock in 10s", infos(func() { faketime.Advance(10 * time.Second) }), want.heldLock)
+		}
+	}
+	bubble(t, 1, redlock.Config{}, test(rates{0, 0, 40}))
+	onClients(t, 1, redlock.Config{}, test(rates{2, 101, 20}))
 }
 
 // On a slow network, the heartbeat keeps no call waiting for a connection, and still finds a restart.
@@ -574,6 +651,6 @@ func TestGrace_SlowHeartbeat(t *testing.T) {
 		r.nodes[0].StartEmpty()
 		r.setRoundTrip(0)
 		faketime.Advance(2 * time.Second)
-		requirelock.Ended(t, lock, redlock.ErrLost)
+		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 	})
 }

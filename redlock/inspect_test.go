@@ -6,11 +6,15 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -145,4 +149,35 @@ func TestInspect_OwnerNote(t *testing.T) {
 			require.Equal(t, "Field", require.ErrorAs[*redlock.ConfigError](t, err).Field, "WithOwnerNote")
 		}
 	})
+}
+
+// A redis.Nil from connecting is no reply, so Inspect does not call a held lock free. That also holds behind a hook
+// that reads the arguments, and for the first connection.
+func TestInspect_NilOnConnect(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 1, redlock.Config{}, map[string]bool{"first connection": false, "later connection": true},
+		func(t *testing.T, r *rig, connected bool) {
+			r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+			var failing atomic.Bool
+			onConnect := func(context.Context, *redis.Conn) error {
+				if failing.Load() {
+					return fmt.Errorf("reading the settings: %w", redis.Nil)
+				}
+				return nil
+			}
+			client := r.newClient(redis.Options{ConnMaxLifetime: time.Second, OnConnect: onConnect})
+			client.AddHook(beforeEach(func(cmd redis.Cmder) { cmd.Args() }))
+			m := r.newManager(onClient(client))
+			if connected {
+				requirelock.Locked(t, m, "a", true)
+			}
+			failing.Store(true)
+			faketime.Advance(2 * time.Second)
+			_, err := m.Inspect(t.Context(), "a")
+			require.ErrorIs(t, err, redlock.ErrNoQuorum)
+			require.ErrorContains(t, err, "redis.Nil")
+			failing.Store(false)
+			faketime.Advance(2 * time.Second)
+			requirelock.Locked(t, m, "a", true)
+		})
 }

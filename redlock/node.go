@@ -165,8 +165,9 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // NewFailoverClusterClient, use [Config.KeyPrefix] instead of such a hook. Hooks do
 // not receive the caller's context, and must not repeat commands.
 //
-// The pool reconnects without notice, so the Manager sends INFO to detect a restart or a failover: with an
-// occasional lock, and once a second while one is held. Hooks and a Limiter see those commands.
+// The pool reconnects without notice, so the Manager sends INFO to detect a restart or a
+// failover: with every pipeline that acquires, and as two commands once a second while a
+// lock is held. On a cluster, those are one EVAL for each master. Hooks and a Limiter see them.
 //
 // In EVAL and EVALSHA, the number of keys is a string. A hook that expects an int
 // panics, or leaves those keys as they are. Stop all processes before you correct
@@ -177,7 +178,7 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A wrapper that hides its client in a field can lock too, but the Manager cannot
 // make a failover client behind it check its master. On a cluster, such a wrapper
-// supports neither [Node.Replicas] nor [Manager.ForceUnlockAll].
+// supports neither [Node.Replicas] nor [Manager.ForceUnlockAll], and has no grace period.
 //
 // A ClusterSlots function must be safe for concurrent use. A client that uses one
 // to shard keys over standalone servers is safe only while no slot moves without

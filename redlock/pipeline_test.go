@@ -124,7 +124,7 @@ func TestPipeline_Stuck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onShard(t, nearRoundTrip, func(t *testing.T, p *pipelineRig) {
-				p.master.OnCommand(when("EVAL", fakeredis.Action{Delay: 3 * link.Tick}))
+				p.master.OnCommand(when("EVALSHA", fakeredis.Action{Delay: 3 * link.Tick}))
 				defer p.master.OnCommand(nil)
 				p.call(1)
 				faketime.Advance(c.after)

@@ -47,6 +47,8 @@ const (
 	// replaces another.
 	maxGrace      = 3 * time.Second
 	failoverGrace = 2 * time.Second
+
+	maxClusterGrace = 5 * time.Second // for a master of a cluster
 )
 
 var (
@@ -64,6 +66,7 @@ var (
 type rig struct {
 	*redlock.Manager
 	t        *testing.T
+	config   redlock.Config // of its manager
 	net      *fakeredis.Net
 	nodes    []*fakeredis.Node
 	managers []*redlock.Manager // closed when the test ends
@@ -116,6 +119,7 @@ func onClients(t *testing.T, n int, cfg redlock.Config, f func(t *testing.T, r *
 		for i := range n {
 			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i)})))
 		}
+		r.config = cfg
 		r.Manager = r.newManager(cfg)
 		f(t, r)
 	})
@@ -130,7 +134,7 @@ func newRig(t *testing.T, n int, cfg redlock.Config, opts ...redlock.Option) *ri
 // newRigOn is like newRig for a network that has other servers.
 func newRigOn(t *testing.T, network *fakeredis.Net, n int, cfg redlock.Config, opts ...redlock.Option) *rig {
 	t.Helper()
-	r := &rig{t: t, net: network}
+	r := &rig{t: t, config: cfg, net: network}
 	for i := range n {
 		r.nodes = append(r.nodes, r.net.Start(t, nodeAddress(i)))
 	}

@@ -6,11 +6,8 @@ import (
 	"time"
 )
 
-// The intervals of a transport's periodic work.
-const (
-	Tick          = 250 * time.Millisecond
-	CheckInterval = 5 * time.Second // between two checks of the server's role
-)
+// Tick is the interval of a transport's periodic work.
+const Tick = 250 * time.Millisecond
 
 // Silence is how long a reply has been due. It counts ticks rather than time, so that a pause of this
 // process is not blamed on the server.

@@ -187,9 +187,9 @@ func (n *Node) abandoned() []*Record {
 
 // anyExists checks the keys of records, and reports whether the server confirms one before ctx is done.
 func (n *Node) anyExists(ctx context.Context, records []*Record) bool {
-	results := make(resultChan, len(records))
+	results := make(chan *Result, len(records))
 	for _, rec := range records {
-		n.Send(&Call{Op: new(Check(rec)), Receiver: results})
+		n.Send(&Call{Op: new(Check(rec)), Receiver: ReceiverFunc(func(r *Result) { results <- r })})
 	}
 	for range records {
 		select {
@@ -203,8 +203,3 @@ func (n *Node) anyExists(ctx context.Context, records []*Record) bool {
 	}
 	return false
 }
-
-// resultChan is a [Receiver]. It needs room for all results.
-type resultChan chan *Result
-
-func (c resultChan) Receive(_ int, r *Result) { c <- r }

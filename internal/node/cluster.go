@@ -43,6 +43,16 @@ var slotTags = sync.OnceValue(func() []string {
 	return tags
 })
 
+// neighbor returns another key in the slot of key. It has the key prefix if that allows, because the probes of
+// a failed shard may use it, and the ACL may require that.
+func (n *Node) neighbor(key string) string {
+	name := slotTags()[slotOf(key)] + "check"
+	if prefixed := n.cfg.KeyPrefix + name; slotOf(prefixed) == slotOf(key) {
+		return prefixed
+	}
+	return name
+}
+
 // A layout names what belongs to a lock's key on one kind of server.
 type layout struct {
 	db             string

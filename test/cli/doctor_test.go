@@ -118,7 +118,7 @@ func TestDoctor_Permissions(t *testing.T) {
 		want   counts
 	}{
 		{"-config", 0, counts{"persistence unknown": 1, "eviction ok": 1, "permissions ok": 1}},
-		{"-info", 0, counts{"eviction unknown": 1, "independence unknown": 1}},
+		{"-info", 0, counts{"eviction unknown": 1, "independence unknown": 1, "permissions warning": 1}},
 		{"-subscribe", 0, counts{"permissions warning": 1}},
 		{"-zadd", 0, counts{"permissions warning": 1}},
 		{"-zcount", 0, counts{"permissions warning": 1}},

@@ -26,7 +26,9 @@ func TestLogging_Default(t *testing.T) {
 	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestLogging_Default$")
 	child.Env = append(os.Environ(), variable+"="+s.URI())
 	out, err := child.CombinedOutput()
-	for phrase, want := range map[string]int{"localhost is used": 1, "allkeys-lru can evict": 1, "redlock:": 2} {
+	for phrase, want := range map[string]int{
+		"localhost is used": 1, "allkeys-lru can evict": 1, "+info": 1, "redlock:": 3,
+	} {
 		if got := strings.Count(string(out), phrase); err != nil || got != want {
 			t.Errorf("the process returned %v and logged %q %d times, want %d:\n%s", err, phrase, got, want, out)
 		}
@@ -36,6 +38,11 @@ func TestLogging_Default(t *testing.T) {
 func provokeLogs(t *testing.T, uri string) {
 	t.Helper()
 	redlocktest.New(t, 2) // an even number
+	users := []string{"locker on >a ~* +@all -@dangerous"}
+	denying := servers.Start(t, servers.Default, servers.Options{Users: users, Young: true})
+	withoutInfo, _ := redlock.Open("redis://locker:a@" + denying.Addr)
+	require.NoError(t, withoutInfo.Ping(t.Context()))
+	require.NoError(t, withoutInfo.Close(t.Context()))
 	_, err := redlock.New(redlock.Config{Nodes: []redlock.Node{{Host: "a"}, {Host: "b"}}},
 		redlock.WithLogger(slog.New(slog.DiscardHandler)))
 	require.NoError(t, err)

@@ -61,7 +61,7 @@ func TestClient_HalfDeadPool(t *testing.T) {
 	}
 }
 
-// An occasional lock costs two commands and one INFO, on a connection that the client already has.
+// An occasional lock costs two commands and the two of the check, on a connection that the client already has.
 func TestClient_OccasionalLock(t *testing.T) {
 	t.Parallel()
 	p := proxy.Start(t, servers.Start(t, servers.Default, servers.Options{}).Addr)
@@ -84,8 +84,8 @@ func TestClient_OccasionalLock(t *testing.T) {
 			return err
 		}
 		// A new connection would add HELLO.
-		if commands := p.Commands()[before:]; len(commands) != 3 || sent.Load() > 400 {
-			return fmt.Errorf("sent %q in %d bytes, want 3 commands and at most 400 bytes", commands, sent.Load())
+		if commands := p.Commands()[before:]; len(commands) != 4 || sent.Load() > 400 {
+			return fmt.Errorf("sent %q in %d bytes, want 4 commands and at most 400 bytes", commands, sent.Load())
 		}
 		return nil
 	})
@@ -95,7 +95,7 @@ func TestClient_OccasionalLock(t *testing.T) {
 func TestClient_PoolSizeOne(t *testing.T) {
 	t.Parallel()
 	s := servers.Start(t, servers.Default, servers.Options{})
-	client := redis.NewClient(&redis.Options{Addr: s.Addr, PoolSize: 1, PipelinePoolSize: -1}) // one pool no expiryything
+	client := redis.NewClient(&redis.Options{Addr: s.Addr, PoolSize: 1, PipelinePoolSize: -1}) // one pool for everything
 	node := borrow(t, client)
 	wantIdle := func() {
 		t.Helper()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
@@ -26,18 +28,20 @@ import (
 type site struct {
 	t         *testing.T
 	byClient  bool
+	guard     time.Duration
 	servers   []*servers.Server // plain ones, or nil
+	endpoint  *proxy.Relay      // if set, it leads to one of them, which is the only node
 	sentinels *servers.Sentinels
 	renewed   *redlock.Lock
 }
 
-// manager returns a connected manager with the default settings.
+// manager returns a connected manager with the default settings, apart from the guard.
 func (s *site) manager() *redlock.Manager {
 	var nodes []redlock.Node
-	for _, server := range s.servers {
-		node := parse(s.t, server.URI())
+	for _, address := range s.addresses() {
+		node := parse(s.t, "redis://"+address)
 		if s.byClient {
-			node = borrow(s.t, redis.NewClient(&redis.Options{Addr: server.Addr}))
+			node = borrow(s.t, redis.NewClient(&redis.Options{Addr: address}))
 		}
 		nodes = append(nodes, node)
 	}
@@ -48,9 +52,27 @@ func (s *site) manager() *redlock.Manager {
 	case s.sentinels != nil:
 		nodes = append(nodes, parse(s.t, "redis+sentinel://"+strings.Join(s.sentinels.Addrs(), ",")+"/leader"))
 	}
-	m := openConfig(s.t, redlock.Config{Nodes: nodes})
+	m := openConfig(s.t, redlock.Config{Nodes: nodes, TTL: s.guard, RestartGuard: s.guard})
 	require.Eventually(s.t, func() error { return m.Ping(s.t.Context()) })
 	return m
+}
+
+// addresses returns those of the plain nodes.
+func (s *site) addresses() (all []string) {
+	if s.endpoint != nil {
+		return []string{s.endpoint.Addr}
+	}
+	for _, server := range s.servers {
+		all = append(all, server.Addr)
+	}
+	return all
+}
+
+// stopReplication makes the replicas of the Sentinels' master miss all further writes.
+func (s *site) stopReplication() {
+	master := s.group().Master(s.t).Client
+	require.NoError(s.t, master.ACLSetUser(s.t.Context(), "default", "-psync", "-sync").Err())
+	require.NoError(s.t, master.ClientKillByFilter(s.t.Context(), "TYPE", "replica").Err())
 }
 
 func (s *site) group() *servers.Group { return s.sentinels.Groups[0] }
@@ -114,10 +136,12 @@ func repeat(ctx context.Context, pause time.Duration, f func() error) func() err
 
 // A graceEvent is a restart or a failover.
 type graceEvent struct {
-	nodes   int // 0 for a master behind Sentinel
-	options servers.Options
-	prepare func(*site) // before the locks are acquired
-	happen  func(*site)
+	nodes       int  // 0 for a master behind Sentinel
+	oneEndpoint bool // the first of those servers is the only node, behind an address that can move
+	moreRivals  int  // that try every millisecond
+	options     servers.Options
+	prepare     func(*site) // before the locks are acquired
+	happen      func(*site)
 
 	loses    bool // all locks from before it
 	keeps    bool // the renewed ones among those
@@ -155,13 +179,24 @@ var graceEvents = map[string]graceEvent{
 	}},
 	"Sentinel's master": {loses: true, happen: func(s *site) { s.group().Master(s.t).Restart(s.t) }},
 	"SENTINEL FAILOVER": {keeps: true, promotes: true, happen: func(s *site) { s.group().Failover(s.t) }},
+	"forced to a lagging replica": {
+		loses: true, promotes: true, moreRivals: 3,
+		prepare: func(s *site) {
+			s.stopReplication()
+			for _, server := range s.group().Servers { // the handshake loads the scripts on a replica too
+				_ = open(s.t, parse(s.t, server.URI())).Ping(s.t.Context())
+			}
+		},
+		happen: func(s *site) { s.group().Failover(s.t) },
+	},
+	"moved endpoint": {nodes: 2, oneEndpoint: true, loses: true, promotes: true, happen: func(s *site) {
+		old, next := s.servers[0], s.servers[1]
+		require.NoError(s.t, old.Client.Do(s.t.Context(), "REPLICAOF", "127.0.0.1", next.Port).Err())
+		s.endpoint.LeadTo(next.Addr)
+	}},
 	"lagging replica": {
 		loses: true, promotes: true,
-		prepare: func(s *site) {
-			master := s.group().Master(s.t).Client
-			require.NoError(s.t, master.ACLSetUser(s.t.Context(), "default", "-psync", "-sync").Err())
-			require.NoError(s.t, master.ClientKillByFilter(s.t.Context(), "TYPE", "replica").Err())
-		},
+		prepare: (*site).stopReplication,
 		happen: func(s *site) {
 			master := s.group().Master(s.t)
 			master.Kill(s.t)
@@ -183,6 +218,9 @@ func TestGrace_Events(t *testing.T) {
 						s.servers = servers.StartN(t, servers.Default, event.nodes, event.options)
 					} else {
 						s.sentinels = servers.StartSentinels(t, servers.Default, servers.SentinelOptions{})
+					}
+					if event.oneEndpoint {
+						s.endpoint = proxy.StartRelay(t, s.servers[0].Addr, 0)
 					}
 					event.run(s)
 				})
@@ -211,6 +249,10 @@ func (e graceEvent) run(s *site) {
 	defer stop()
 	var others errgroup.Group
 	others.Go(repeat(ctx, 0, func() error { return c.challenge(ctx, busyRival) }))
+	for range e.moreRivals {
+		rival := s.manager()
+		others.Go(repeat(ctx, 0, func() error { return c.challenge(ctx, rival) }))
+	}
 	others.Go(repeat(ctx, 10*time.Millisecond, func() error {
 		_ = loader.Ping(ctx) // it loads the scripts on a new server, whose NOSCRIPT would give it away
 		return nil
@@ -247,6 +289,49 @@ func (e graceEvent) run(s *site) {
 			requirelock.Ended(t, lock, redlock.ErrLost)
 		}
 		require.Between(t, "locks that the rivals have taken", c.taken.Load(), int64(len(before)), 1<<62)
+	}
+}
+
+// A backup changes master_replid, but not the server. It fails no call, leaves no key and begins no grace period.
+func TestGrace_Backup(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg  redlock.Config
+		opts []redlock.LockOption
+	}{
+		"defaults":    {},
+		"no expiry":   {opts: []redlock.LockOption{redlock.WithNoExpiry()}},
+		"NodeTimeout": {cfg: redlock.Config{NodeTimeout: require.Deadline}},
+	} {
+		for _, byClient := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", client=", byClient), func(t *testing.T) {
+				t.Parallel()
+				s := servers.Start(t, servers.Default, servers.Options{Config: []string{"repl-diskless-sync-delay 0"}})
+				cfg := c.cfg
+				cfg.Nodes = []redlock.Node{parse(t, s.URI())}
+				if byClient {
+					cfg.Nodes[0] = borrow(t, redis.NewClient(&redis.Options{Addr: s.Addr}))
+				}
+				var log strings.Builder
+				m := openConfig(t, cfg, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+				held := acquire(t, m, "held", redlock.WithTTL(time.Hour))
+				ctx, stop := context.WithCancel(t.Context())
+				var load errgroup.Group
+				for i := range 4 {
+					load.Go(repeat(ctx, time.Millisecond, func() error { return cycle(t.Context(), m, fmt.Sprint(i), c.opts...) }))
+				}
+				info := func(field string) string { return s.Client.InfoMap(ctx).Item("Replication", field) }
+				before := info("master_replid")
+				servers.Default.RunCLI(t, nil, []string{"-p", fmt.Sprint(s.Port), "--rdb", "/dev/null"})
+				require.Equal(t, "master_replid has changed", info("master_replid") != before, true)
+				time.Sleep(2 * time.Second) // for two heartbeats
+				stop()
+				require.NoError(t, load.Wait())
+				require.NoError(t, held.Unlock(t.Context()))
+				require.Equal(t, "keys", s.Client.DBSize(t.Context()).Val(), 0)
+				closeManager(t, m)
+				require.Equal(t, "the log", log.String(), "")
+			})
+		}
 	}
 }
 

@@ -63,7 +63,8 @@ func run(m *testing.M) int {
 }
 
 // advice matches the warnings about settings that these tests provoke. They go to the default logger.
-var advice = regexp.MustCompile(`.*(an odd number is better|can evict held locks|localhost is used|missing unit).*`)
+var advice = regexp.MustCompile(
+	`.*(an odd number is better|can evict held locks|localhost is used|missing unit|the ACL denies INFO).*`)
 
 // goRedisLeaks are the goroutines that outlive a closed go-redis client.
 var goRedisLeaks = []goleak.Option{

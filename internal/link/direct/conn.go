@@ -251,7 +251,7 @@ func (c *conn) completeLocked(sent sentCommand, result *link.Result) (plausible 
 	return sent.command.Done(result)
 }
 
-// monitor ends the connection if the server falls silent or changes its role. Once the
+// monitor ends the connection if the server falls silent or is replaced. Once the
 // connection has ended, it interrupts readLoop and returns.
 func (c *conn) monitor() {
 	ticker := time.NewTicker(link.Tick)
@@ -263,8 +263,10 @@ func (c *conn) monitor() {
 			_ = c.SetWriteDeadline(time.Now().Add(lingerAtClose))
 			return
 		case <-ticker.C:
-			if ticks%int(link.CheckInterval/link.Tick) == 0 || ticks%heartbeatTicks == 0 && c.needsHeartbeat() {
-				c.transport.query(c.checkRole, c.server.RoleCommand...)
+			if ticks%int(c.server.CheckInterval()/link.Tick) == 0 || ticks%heartbeatTicks == 0 && c.needsHeartbeat() {
+				for _, args := range c.server.CheckCommands() {
+					c.transport.query(c.judge, args...)
+				}
 			}
 			c.transport.handler.Tick()
 			c.checkProgress()
@@ -275,8 +277,8 @@ func (c *conn) monitor() {
 // heartbeatTicks is the time between two heartbeats. With the reply timeout, it has to fit into a grace period.
 const heartbeatTicks = 2
 
-// needsHeartbeat reports whether the role is checked more often, to find a server that has vanished without closing the
-// connection, as when its host reboots or its virtual IP moves.
+// needsHeartbeat reports whether the server is checked more often. It may vanish without closing the connection, as
+// when its host reboots, or a proxy may keep the connection and move to another one.
 func (c *conn) needsHeartbeat() bool {
 	watchful := c.transport.cfg.Watchful
 	return c.server.Identifiable() && watchful != nil && watchful()
@@ -296,8 +298,9 @@ func (c *conn) checkProgress() {
 	}
 }
 
-func (c *conn) checkRole(r *link.Result) {
-	if err := c.server.CheckUnchanged(&r.Reply); err != nil {
+// judge ends the connection if a reply to the check shows another server.
+func (c *conn) judge(r *link.Result) {
+	if err := c.transport.handler.CheckLocked(&c.server, &r.Reply); err != nil {
 		c.end(err)
 	}
 }

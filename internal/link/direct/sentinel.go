@@ -89,5 +89,8 @@ func (nopHandler) Accept(*link.Server, link.Exec) error { return nil }
 func (nopHandler) Disconnected(*link.Server)            {}
 func (nopHandler) Up()                                  {}
 func (nopHandler) Down(error)                           {}
+func (nopHandler) NewMaster(bool)                       {}
 func (nopHandler) Tick()                                {}
 func (nopHandler) BeforeWriteLocked()                   {}
+
+func (nopHandler) CheckLocked(s *link.Server, r *link.Reply) error { return s.CheckUnchanged(r) }

@@ -16,24 +16,24 @@ import (
 // cluster client would send WAIT to any master, so this uses the master's client, and follows one
 // redirect itself. The handler retries what is still redirected afterwards.
 // A master's client runs only the hooks that were added through OnNewNode.
-func (t *Transport) executeOnMaster(pl *pipeline, r *route) {
-	master, err := r.cluster.MasterForKey(pl.ctx, pl.commands[0].key)
+func (t *Transport) executeOnMaster(pl *pipeline, r *route, commands []pipelinedCommand) {
+	master, err := r.cluster.MasterForKey(pl.ctx, commands[0].key)
 	if err != nil {
-		for i := range pl.commands {
-			pl.commands[i].result = link.Result{Err: link.Sanitize(err)}
+		for i := range commands {
+			commands[i].result = link.Result{Err: link.Sanitize(err)}
 		}
 		return
 	}
-	t.roundTrip(pl, master, pl.commands, nil)
+	t.roundTrip(pl, master, commands, nil)
 	redirected := make(map[redirect][]int)
-	for i := range pl.commands {
-		if reply := &pl.commands[i].result.Reply; reply.HasCode("MOVED ", "ASK ") {
+	for i := range commands {
+		if reply := &commands[i].result.Reply; reply.HasCode("MOVED ", "ASK ") {
 			to := parseRedirect(reply, master)
 			redirected[to] = append(redirected[to], i)
 		}
 	}
 	for to, indexes := range redirected {
-		t.follow(pl, r, master, to, indexes)
+		t.follow(pl, r, master, to, commands, indexes)
 	}
 }
 
@@ -55,8 +55,10 @@ func parseRedirect(reply *link.Reply, from *redis.Client) redirect {
 	return redirect{address: net.JoinHostPort(host, port), ask: reply.HasCode("ASK ")}
 }
 
-// follow sends the commands of pl with the given indexes to the master that a redirect names.
-func (t *Transport) follow(pl *pipeline, r *route, from *redis.Client, to redirect, indexes []int) {
+// follow sends the commands with the given indexes to the master that a redirect names.
+func (t *Transport) follow(
+	pl *pipeline, r *route, from *redis.Client, to redirect, all []pipelinedCommand, indexes []int,
+) {
 	target := r.masterAt(pl.ctx, to.address)
 	if target == nil { // CLUSTER SLOTS omits a master until it has received its first slot
 		target = r.newMember(from, to.address)
@@ -68,11 +70,12 @@ func (t *Transport) follow(pl *pipeline, r *route, from *redis.Client, to redire
 	}
 	var commands []pipelinedCommand
 	for _, i := range indexes {
-		commands = append(commands, pl.commands[i])
+		commands = append(commands, all[i])
 	}
 	t.roundTrip(pl, target, commands, before)
 	for j, i := range indexes {
-		pl.commands[i].result = commands[j].result
+		all[i].result = commands[j].result
+		all[i].result.Redirected = true
 	}
 }
 

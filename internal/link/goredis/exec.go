@@ -29,7 +29,7 @@ func execOnce(ctx context.Context, via redis.Cmdable, commands [][]string) ([]li
 	pipe := via.Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, args := range commands {
-		sent[i] = redis.NewCmd(ctx, appendAny(nil, args)...)
+		sent[i] = newCmd(ctx, appendAny(nil, args))
 		_ = pipe.Process(ctx, wrapProbe(args, &onceCmd{Cmd: sent[i]}))
 	}
 	return execPipeline(ctx, pipe, sent)
@@ -48,7 +48,7 @@ func tryExecOn(ctx context.Context, via redis.Cmdable, commands [][]string) ([]l
 	pipe := via.Pipeline()
 	sent := make([]*redis.Cmd, len(commands))
 	for i, args := range commands {
-		sent[i] = redis.NewCmd(ctx, appendAny(nil, args)...)
+		sent[i] = newCmd(ctx, appendAny(nil, args))
 		_ = pipe.Process(ctx, wrapProbe(args, sent[i]))
 	}
 	return execPipeline(ctx, pipe, sent)
@@ -71,13 +71,16 @@ func execPipeline(ctx context.Context, pipe redis.Pipeliner, sent []*redis.Cmd) 
 // replyOf returns the server's reply to cmd, which may be an error reply, or why there is none.
 func replyOf(cmd *redis.Cmd, execErr error) (link.Reply, error) {
 	value, err := cmd.Result()
+	unread := value == noReply{}
 	switch {
-	case err == nil && value != nil:
+	case err == nil && value != nil && !unread:
 		return toReply(value), nil
 	case isUnknownMaster(cmp.Or(err, execErr)):
 		return link.Reply{}, errUnknownMaster
 	case err == nil:
 		return link.Reply{}, cmp.Or(execErr, errSkipped)
+	case errors.Is(err, redis.Nil) && unread:
+		return link.Reply{}, errNilOnConnect
 	case errors.Is(err, redis.Nil):
 		return toReply(nil), nil
 	}
@@ -124,7 +127,7 @@ func isRedirect(err error) bool {
 
 func neverSent(err error) bool {
 	return link.IsDialError(err) || errors.Is(err, redis.ErrClosed) || errors.Is(err, redis.ErrClusterTopologyUnhealthy) ||
-		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted)
+		errors.Is(err, redis.ErrPoolTimeout) || errors.Is(err, redis.ErrPoolExhausted) || errors.Is(err, errNilOnConnect)
 }
 
 // maxBlockedProbes limits the connections that a silent server takes from a client without timeouts.

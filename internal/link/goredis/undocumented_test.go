@@ -582,3 +582,18 @@ func TestUndocumented_ProbeErrors(t *testing.T) {
 		}
 	}
 }
+
+// A nil reply can be told from a redis.Nil that a client has got while connecting.
+func TestUndocumented_NilReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		network.Start(t, address)
+		get := [][]string{{"GET", "a"}}
+		replies, err := execOnce(t.Context(), newClient(t, network, redis.Options{}), get)
+		require.NoError(t, err)
+		require.Equal(t, "IsNil", replies[0].IsNil(), true)
+		failing := redis.Options{OnConnect: func(context.Context, *redis.Conn) error { return redis.Nil }}
+		_, err = execOnce(t.Context(), newClient(t, network, failing), get)
+		require.ErrorIs(t, err, errNilOnConnect)
+	})
+}

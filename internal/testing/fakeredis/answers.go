@@ -54,7 +54,13 @@ func (n *Node) info(args []string) string {
 	now := n.clock.now()
 	uptime := now.Unix() - n.startedAt.Unix()
 	server += fmt.Sprintf("server_time_usec:%d\r\nuptime_in_seconds:%d\r\n", now.UnixMicro(), uptime)
-	replication := fmt.Sprintf("# Replication\r\nrole:%s\r\nmaster_replid2:%s\r\n", n.role, n.replID)
+	replication := fmt.Sprintf("# Replication\r\nrole:%s\r\n", n.role)
+	for i, state := range n.replicaLines {
+		replication += fmt.Sprintf("slave%d:ip=10.0.2.%d,port=6379,%s\r\n", i, i+1, state)
+	}
+	if !n.roleOnly {
+		replication += fmt.Sprintf("master_replid2:%s\r\n", n.replID)
+	}
 	if len(args) == 0 {
 		return server + "\r\n" + replication
 	}

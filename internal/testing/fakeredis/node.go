@@ -58,21 +58,25 @@ type Node struct {
 
 // settings is what a server is told by its configuration.
 type settings struct {
-	runID       string
-	startedAt   time.Time // by its clock
-	replID      string    // its master_replid2: another one with each promotion
-	role        string
-	readOnly    bool
-	mode        string
-	cluster     *Cluster          // nil unless the node was started as a member
-	users       map[string]string // passwords
-	acl         *acl              // nil allows everything
-	failures    map[string]string // by command
-	idle        time.Duration
-	maxClients  int
-	replicas    int
-	replication time.Duration
+	runID        string
+	startedAt    time.Time // by its clock
+	replID       string    // its master_replid2: zeros, and then another one with each promotion
+	roleOnly     bool      // INFO replication has no other field
+	replicaLines []string  // of INFO replication
+	role         string
+	readOnly     bool
+	mode         string
+	cluster      *Cluster          // nil unless the node was started as a member
+	users        map[string]string // passwords
+	acl          *acl              // nil allows everything
+	failures     map[string]string // by command
+	idle         time.Duration
+	maxClients   int
+	replicas     int
+	replication  time.Duration
 }
+
+const neverPromoted = "0000000000000000000000000000000000000000"
 
 // defaultBuffer is what the kernels hold of one direction.
 const defaultBuffer = 256 << 10
@@ -91,7 +95,7 @@ func newNode(nt *Net, address string) (*Node, error) {
 		settings: settings{
 			runID:     nt.nextRunID(),
 			startedAt: clock.base.Add(-24 * time.Hour),
-			replID:    nt.nextRunID(),
+			replID:    neverPromoted,
 			role:      "master",
 			mode:      "standalone",
 			users:     make(map[string]string),
@@ -150,6 +154,18 @@ func (n *Node) Start() { n.start(n.newProcess()) }
 // StartEmpty is Start without the data.
 func (n *Node) StartEmpty() { n.start(n.newProcess(), n.wipe) }
 
+// ReplaceBehindProxy is like StartEmpty, but the connections stay open, as those to a proxy do.
+func (n *Node) ReplaceBehindProxy() {
+	renew := n.newProcess()
+	n.set(func() {
+		lastID := n.lastID
+		renew()
+		n.lastID = lastID
+		n.do("SCRIPT", "FLUSH")
+		n.wipe()
+	})
+}
+
 // ReviveEmpty is like StartEmpty, but keeps the run_id, the uptime and the sequence of client ids, so that no
 // client can tell the restart from a lost connection.
 func (n *Node) ReviveEmpty() { n.start(n.wipe) }
@@ -170,11 +186,11 @@ func (n *Node) start(changes ...func()) {
 
 // newProcess returns the change that gives the node a new identity.
 func (n *Node) newProcess() func() {
-	id, replID := n.net.nextRunID(), n.net.nextRunID()
+	id := n.net.nextRunID()
 	return func() {
 		n.lastID = 0
 		n.runID = id
-		n.replID = replID
+		n.replID = neverPromoted
 		n.startedAt = n.clock.now()
 	}
 }
@@ -300,7 +316,7 @@ func (n *Node) SetMaxClients(k int) { n.set(func() { n.maxClients = k }) }
 func (n *Node) SetRole(role string) {
 	id := n.net.nextRunID()
 	n.set(func() {
-		if role != n.role {
+		if role == "master" && n.role != role {
 			n.replID = id
 		}
 		n.role, n.readOnly = role, false
@@ -324,6 +340,12 @@ func (n *Node) SetUser(name, password string) { n.set(func() { n.users[name] = p
 
 // SetRunID sets the run_id, for two addresses that are one server.
 func (n *Node) SetRunID(id string) { n.set(func() { n.runID = id }) }
+
+// ReportRoleOnly leaves only the role in INFO replication, as Azure Cache for Redis does.
+func (n *Node) ReportRoleOnly() { n.set(func() { n.roleOnly = true }) }
+
+// ListReplicas sets the replicas that INFO lists, each as in "state=online,offset=1,lag=0".
+func (n *Node) ListReplicas(states ...string) { n.set(func() { n.replicaLines = states }) }
 
 // SetReplicas sets how many replicas confirm a write, and after how long.
 func (n *Node) SetReplicas(k int, delay time.Duration) {

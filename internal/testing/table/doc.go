@@ -31,7 +31,7 @@
 //
 // There are four set-ups in which the manual warns that a lock can be lost, such as a rolling restart without
 // data or guard. In those, a lost lock does not fail the cell at once, but is judged over the five seeds too.
-// So is a second holder, unless the grace period rules it out: outside a cluster, a restart or the failover of a
+// So is a second holder, unless the grace period rules it out: a restart or the failover of a
 // master that has stopped accepting writes never gives one.
 //
 // If a cell fails, replay it and fix the cause. Add an exception only for a known limit that its cells usually

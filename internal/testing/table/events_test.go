@@ -31,7 +31,7 @@ var events = []*event{
 	{"empty-restart", 0, func(r *run, _ *fakeredis.Node) {
 		r.loseAll()
 		r.disconnectAll((*fakeredis.Node).StartEmpty)
-		faketime.Sleep(gracePeriod) // which is no outage, because calls wait for its end
+		faketime.Sleep(r.gracePeriod()) // which is no outage, because calls wait for its end
 	}},
 	{"hang", 0, func(r *run, master *fakeredis.Node) {
 		master.Pause()
@@ -83,10 +83,21 @@ var events = []*event{
 			r.outageFor(restartTime)
 			master.StartEmpty()
 		}
+		if !r.isQuorum() { // work resumes only then
+			faketime.Sleep(r.gracePeriod())
+		}
 	}},
 	{"migration", slots, func(r *run, _ *fakeredis.Node) {
 		cluster := r.sites[0].(*clusterSite)
 		cluster.migrate(cluster.home, cluster.adopt(cluster.AddShard()), 4*time.Second)
+	}},
+	{"young-master", slots, func(r *run, _ *fakeredis.Node) {
+		cluster := r.sites[0].(*clusterSite)
+		added := cluster.adopt(cluster.AddShard())
+		added.Master().Start()
+		cluster.migrate(cluster.home, added, 0)
+		r.outageFor(0)
+		faketime.Sleep(r.gracePeriod())
 	}},
 	{"reset-connections", 0, func(r *run, _ *fakeredis.Node) { r.disconnectAll((*fakeredis.Node).KillClients) }},
 	{"dropped-connections", 0, func(r *run, _ *fakeredis.Node) { r.disconnectAll((*fakeredis.Node).DropConnections) }},
@@ -102,7 +113,6 @@ const (
 	longOutage    = 4500 * time.Millisecond // the manual says that a renewed lock survives almost 5s
 	lastingOutage = 12 * time.Second        // longer than any call may wait, and than the TTL
 	restartTime   = 500 * time.Millisecond  // of each server in a rolling restart
-	gracePeriod   = 3 * time.Second         // at most, after a server has started
 
 	replicationLag = 200 * time.Millisecond
 	electionTime   = 3 * time.Second
@@ -110,6 +120,14 @@ const (
 	// roleCheckTime is how long a manager may take to notice that a server which accepts writes is a replica.
 	roleCheckTime = 5*time.Second + 100*time.Millisecond
 )
+
+// gracePeriod returns the longest one, after a server has started.
+func (r *run) gracePeriod() time.Duration {
+	if r.deployment.has(slots) {
+		return 5 * time.Second
+	}
+	return 3 * time.Second
+}
 
 // decidingMasters returns the first master, and in a quorum enough others to make a majority.
 func (r *run) decidingMasters() []*fakeredis.Node {
@@ -126,6 +144,9 @@ func (r *run) killFor(d time.Duration, masters ...*fakeredis.Node) {
 	r.outageFor(d)
 	for _, master := range masters {
 		master.Start()
+	}
+	if !r.isQuorum() { // work resumes only then
+		r.graceEnd = r.now() + r.gracePeriod()
 	}
 }
 

@@ -64,11 +64,9 @@ func (r *run) mayLackRepair(h *hold) bool {
 	return r.workload.name == "extend" && r.isQuorum() && lostData && r.hasContender(h.caller)
 }
 
-// hasGracePeriod reports whether the holders must learn of a loss before a rival can acquire. That needs a node
-// that is not a cluster, and an old server that has stopped accepting writes when the new one starts.
-func (r *run) hasGracePeriod() bool {
-	return !r.deployment.has(slots) && r.event.needs&lateDemotion == 0
-}
+// hasGracePeriod reports whether the holders must learn of a loss before a rival can acquire. That needs an old
+// server that has stopped accepting writes when the new one starts.
+func (r *run) hasGracePeriod() bool { return r.event.needs&lateDemotion == 0 }
 
 // checkExclusion allows two holders only without a grace period, and only if the event has lost the lock of one,
 // which then is not extended again.

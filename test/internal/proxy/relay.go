@@ -22,6 +22,7 @@ type Relay struct {
 	Port int
 
 	targets    atomic.Pointer[[]string]
+	dropping   atomic.Bool
 	rtt        time.Duration
 	roundTrips atomic.Int64
 	tasks      sync.WaitGroup
@@ -60,6 +61,9 @@ func StartRelay(t testing.TB, target string, rtt time.Duration) *Relay {
 // LeadTo sends new connections to the targets in turn. Open connections keep their server.
 func (r *Relay) LeadTo(targets ...string) { r.targets.Store(&targets) }
 
+// DropPackets loses everything from now on, also the end of a connection, as a partition does.
+func (r *Relay) DropPackets() { r.dropping.Store(true) }
+
 // RoundTrips returns the number of round trips that clients have started, excluding TCP
 // handshakes. Writes to a connection with no reply between them count as one.
 func (r *Relay) RoundTrips() int { return int(r.roundTrips.Load()) }
@@ -70,14 +74,14 @@ type segment struct {
 	due  time.Time
 }
 
-func (r *Relay) serve(ctx context.Context, client net.Conn, target string) {
+func (r *Relay) serve(running context.Context, client net.Conn, target string) {
 	established := time.Now().Add(r.rtt)
 	server, err := net.Dial("tcp", target)
 	if err != nil {
 		_ = client.Close()
 		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(running)
 	defer cancel()
 	var awaitingReply atomic.Bool
 	onRequest := func() {
@@ -98,6 +102,9 @@ func (r *Relay) serve(ctx context.Context, client net.Conn, target string) {
 		deliver(client, replies, func() { awaitingReply.Store(false) })
 	})
 	<-ctx.Done()
+	if r.dropping.Load() {
+		<-running.Done()
+	}
 	_ = client.Close()
 	_ = server.Close()
 }
@@ -110,6 +117,9 @@ func (r *Relay) receive(from net.Conn, queue chan<- segment, established time.Ti
 		n, err := from.Read(buf)
 		if err != nil {
 			return
+		}
+		if r.dropping.Load() {
+			continue
 		}
 		afterRead()
 		delay := max(0, time.Until(established)) + r.rtt/2

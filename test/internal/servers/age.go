@@ -13,8 +13,8 @@ import (
 	"github.com/redlock-go/redlock/test/internal/loopback"
 )
 
-// minUptime is the uptime_in_seconds from which a server has no grace period.
-const minUptime = 3
+// minUptime is the uptime_in_seconds from which a server has no grace period, by its mode.
+var minUptime = map[string]int{"standalone": 3, "cluster": 5}
 
 // startOld returns n servers once they are past their grace period, unless [Options.Young] is set.
 func startOld(ctx context.Context, kind Kind, n int, options Options) ([]*Server, error) {
@@ -43,7 +43,7 @@ func (s *Server) AwaitAge(t testing.TB) {
 	}
 }
 
-// awaitAge does not wait for a Sentinel, a member of a cluster or a server that refuses INFO, which have no period.
+// awaitAge does not wait for a Sentinel or a server that refuses INFO, which have no period.
 func (s *Server) awaitAge(ctx context.Context) error {
 	if s.options.Young {
 		return nil
@@ -56,9 +56,9 @@ func (s *Server) awaitAge(ctx context.Context) error {
 		if info.Err() != nil {
 			return info.Err()
 		}
-		standalone := info.Item("Server", "redis_mode")+info.Item("Server", "server_mode") == "standalone"
+		mode := info.Item("Server", "redis_mode") + info.Item("Server", "server_mode")
 		uptime, err := strconv.Atoi(info.Item("Server", "uptime_in_seconds"))
-		if err == nil && standalone && uptime < minUptime {
+		if err == nil && uptime < minUptime[mode] {
 			return fmt.Errorf("%s has been up for only %d s", s.Addr, uptime)
 		}
 		return err

@@ -46,8 +46,8 @@ type Cluster struct {
 	busPorts map[*Server]string
 }
 
-// StartCluster starts a cluster that stops with the test. It returns when all slots are
-// served and all replicas are synchronized. With [Installed], the members are local processes.
+// StartCluster starts a cluster that stops with the test. It returns when all slots are served, all replicas are
+// synchronized, and the masters are past their grace period. With [Installed], the members are local processes.
 func StartCluster(t testing.TB, kind Kind, options ClusterOptions) *Cluster {
 	t.Helper()
 	Need(t, kind)
@@ -74,6 +74,9 @@ func StartCluster(t testing.TB, kind Kind, options ClusterOptions) *Cluster {
 		if err := step(t.Context()); err != nil {
 			t.Fatalf("forming a cluster of %s: %v", kind, err)
 		}
+	}
+	for _, master := range c.Masters {
+		master.AwaitAge(t)
 	}
 	return c
 }

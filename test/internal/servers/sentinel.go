@@ -42,6 +42,10 @@ type SentinelOptions struct {
 	// in Master and for Sentinel.
 	Hosts bool
 
+	// Route, if set, returns the port through which the replicas and the Sentinels reach a first master.
+	// [Group.Master] and the methods for a failover do not know that port.
+	Route func(masterPort int) int
+
 	// Config are further lines of each Sentinel's configuration file.
 	Config []string
 
@@ -65,6 +69,7 @@ type Group struct {
 	Servers []*Server
 
 	sentinels *Sentinels
+	port      int // of the first master, as the others know it
 }
 
 // StartSentinels starts Sentinels that stop with the test. It returns when they
@@ -221,6 +226,10 @@ func (s *Sentinels) start(ctx context.Context, kind Kind) error {
 	ports := make([]int, len(s.Groups))
 	for i := range ports {
 		ports[i] = loopback.Port()
+		s.Groups[i].port = ports[i]
+		if s.options.Route != nil {
+			s.Groups[i].port = s.options.Route(ports[i])
+		}
 	}
 	// Masters first, then replicas: one process starts beside the other.
 	watched, err := startAll((1+s.replicas())*len(s.Groups), func(i int) (*Server, error) {
@@ -231,7 +240,7 @@ func (s *Sentinels) start(ctx context.Context, kind Kind) error {
 			options = options.onHost(host, "masteruser")
 		}
 		if host > 0 {
-			options.Config = append(options.Config, fmt.Sprintf("replicaof %s %d", loopback.Host, port))
+			options.Config = append(options.Config, fmt.Sprintf("replicaof %s %d", loopback.Host, s.Groups[group].port))
 			port = loopback.Port()
 		}
 		return start(ctx, kind, options, port)
@@ -296,7 +305,7 @@ func (s *Sentinels) everyoneKnown(ctx context.Context) error {
 	for _, sentinel := range s.Servers {
 		for _, group := range s.Groups {
 			err := infoHas(ctx, sentinel, "sentinel", fmt.Sprintf(
-				"name=%s,status=ok,address=%s,slaves=%d,sentinels=3", group.Name, group.Servers[0].Addr, s.replicas()))
+				"name=%s,status=ok,address=%s,slaves=%d,sentinels=3", group.Name, loopback.Addr(group.port), s.replicas()))
 			if err != nil {
 				return err
 			}

@@ -45,7 +45,7 @@ func (s *Sentinels) sentinelOptions(host int) Options {
 // watch are the lines that make a Sentinel watch a group.
 func (s *Sentinels) watch(group *Group) []string {
 	lines := []string{
-		fmt.Sprintf("sentinel monitor %s %s %d 2", group.Name, loopback.Host, group.Servers[0].Port),
+		fmt.Sprintf("sentinel monitor %s %s %d 2", group.Name, loopback.Host, group.port),
 		fmt.Sprintf("sentinel down-after-milliseconds %s %d", group.Name, neverDown.Milliseconds()),
 		fmt.Sprintf("sentinel failover-timeout %s %d", group.Name, failoverTimeout.Milliseconds()),
 	}

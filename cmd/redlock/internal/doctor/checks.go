@@ -89,7 +89,9 @@ func sentinels(n redlock.Node, alone bool) verdict {
 	switch {
 	case len(n.Sentinels) == 0 || n.Replicas > 0:
 	case alone:
-		return verdict{Warning, "without replicas, a master that is cut off can cause two holders, even with a guard", fix}
+		const detail = "without replicas, a master that is cut off can cause two holders in a fast failover, " +
+			"even with a guard"
+		return verdict{Warning, detail, fix}
 	case len(n.Sentinels) == 1:
 		const detail = "behind one address, the Sentinels cannot be compared, so a stale one can cause two holders"
 		return verdict{Warning, detail, fix}
@@ -136,7 +138,7 @@ func (n *node) replicas(cfg redlock.Config) verdict {
 		case s.replicas() >= required+2 && !n.clustered() && (required > 0 || plainAddress):
 			return spareReplicas(cfg, s.replicas(), required)
 		case asynchronous && s.clustered():
-			const detail = "without replicas=1, a master that is cut off or fails over can cause two holders"
+			const detail = "without replicas=1, a master that is cut off can cause two holders"
 			return verdict{Warning, detail, "run two replicas of each master, add replicas=1 to the node, and set ttl to 60s " +
 				`(see "Redis Cluster" in docs/deployment.md)`}
 		case asynchronous && plainAddress && cfg.RestartGuard == 0:

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,6 +39,9 @@ func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Confi
 			problems = append(problems, problem+": "+describe(err))
 			grants = append(grants, grant)
 		}
+	}
+	if slices.ContainsFunc(n.masters, func(s server) bool { return s.infoDenied }) {
+		note(errors.New("the ACL denies INFO"), "a restart or a failover can give two holders", "+info")
 	}
 	fenceErr := exercise(ctx, m, redlock.WithFence())
 	if fenceErr != nil && cfg.RestartGuard > 0 {

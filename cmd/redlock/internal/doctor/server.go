@@ -26,6 +26,7 @@ type server struct {
 	sentinelErr error             // a problem that did not prevent its discovery
 	roundTrip   time.Duration     // the median
 	info        map[string]string // empty if INFO is denied
+	infoDenied  bool              // by the ACL
 	appendfsync string            // empty if CONFIG is denied
 
 	// Some servers check a script's writes against the permissions of "default" when they load the append-only file.
@@ -38,7 +39,9 @@ func observe(ctx context.Context, cfg redlock.Config, n redlock.Node, client red
 	if s.err != nil {
 		return s
 	}
-	for line := range strings.Lines(client.Info(ctx).Val()) {
+	info, err := client.Info(ctx).Result()
+	s.infoDenied = redis.IsPermissionError(err)
+	for line := range strings.Lines(info) {
 		if key, value, found := strings.Cut(strings.TrimSpace(line), ":"); found {
 			s.info[key] = value
 		}
