@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/failure"
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -134,7 +135,7 @@ func (j Job) RunAt(
 	if j.Period > 0 {
 		identity += "/" + j.Period.String()
 	}
-	return j.run(ctx, identity, fn, opts, func() (time.Duration, error) {
+	return j.run(ctx, j.Period.String(), identity, fn, opts, func() (time.Duration, error) {
 		if err := checkUnit("Retention", j.Retention); err != nil && j.Period == 0 { // else the mark lasts for the period
 			return 0, err
 		}
@@ -159,7 +160,7 @@ func (j Job) RunAt(
 func (j Job) RunKey(
 	ctx context.Context, key string, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (ran bool, err error) {
-	return j.run(ctx, key, fn, opts, func() (time.Duration, error) {
+	return j.run(ctx, "key", key, fn, opts, func() (time.Duration, error) {
 		if j.Retention == 0 && j.Period >= 24*time.Hour {
 			return max(keyRetention, 2*j.Period), nil
 		}
@@ -177,9 +178,10 @@ func (j Job) retention() time.Duration {
 	return cmp.Or(j.Retention, max(retainedPeriods*j.Period, minRetention))
 }
 
+// run makes the run with the given identity. The manager remembers the latest mark of each series.
 func (j Job) run(
-	ctx context.Context, identity string, fn func(context.Context, *redlock.Lock) error, opts []redlock.LockOption,
-	markTTL func() (time.Duration, error),
+	ctx context.Context, series, identity string, fn func(context.Context, *redlock.Lock) error,
+	opts []redlock.LockOption, markTTL func() (time.Duration, error),
 ) (ran bool, err error) {
 	switch {
 	case j.Manager == nil:
@@ -201,10 +203,11 @@ func (j Job) run(
 	if err := checkExclusive(opts, "scheduled run"); err != nil {
 		return false, err
 	}
+	job := jobmark.Job{Name: j.Name + ":run:" + series, Periodic: j.Period > 0}
 	t := &trigger{
 		// The first attempt does not wait, so a loop of calls would otherwise overtake the waiters again and again.
 		lock:    newRunLock(j.Manager, j.Name, j.Period, withOptions(opts, redlock.WithoutBarging())),
-		marker:  marker{m: cmp.Or(j.MarkManager, j.Manager), resource: j.Name + ":run:" + identity},
+		marker:  newMarker(j.Manager, j.MarkManager, j.Name, ":run:"+identity, job),
 		markTTL: markTTL,
 		fn:      fn,
 	}
@@ -213,7 +216,8 @@ func (j Job) run(
 	case t.ran:
 		return !errors.Is(err, ErrNotStarted), err
 	case t.ranElsewhere:
-		_, err := t.marker.inspect(ctx) // the key may hold data instead of a mark
+		state, err := t.marker.inspect(ctx) // the key may hold data instead of a mark
+		t.marker.remember(ctx, state)
 		return false, err
 	case t.marker.foreign:
 		return false, fmt.Errorf("recipes: the run has probably started elsewhere, "+
@@ -229,7 +233,7 @@ func (j Job) run(
 // before it starts the run.
 type trigger struct {
 	lock    *runLock
-	marker  marker
+	marker  *marker
 	markTTL func() (time.Duration, error)
 	fn      func(context.Context, *redlock.Lock) error
 

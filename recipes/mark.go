@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,7 +9,6 @@ import (
 
 	"github.com/redlock-go/redlock/internal/failure"
 	"github.com/redlock-go/redlock/internal/jobmark"
-	"github.com/redlock-go/redlock/internal/node"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -36,10 +36,20 @@ const unmarkTimeout = time.Second
 type marker struct {
 	m        *redlock.Manager
 	resource string
+	job      jobmark.Job
+	running  func(context.Context) (bool, error) // reports whether the job's lock is held
+
+	until    time.Time     // when the mark that it has acquired expires
 	inDoubt  bool          // an attempt has failed, and its keys must not be taken for somebody else's mark
 	foreign  bool          // that attempt has found somebody else's mark, but not on a majority
 	stuck    bool          // the mark of a run that has not started could not be removed
 	detached *redlock.Lock // the mark, once it is left to expire
+}
+
+// newMarker returns the marker for a run of the job that m locks under name. marks may be nil.
+func newMarker(m, marks *redlock.Manager, name, suffix string, job jobmark.Job) *marker {
+	running := func(ctx context.Context) (bool, error) { return m.IsLocked(ctx, name) }
+	return &marker{m: cmp.Or(marks, m), resource: name + suffix, job: job, running: running}
 }
 
 func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock, error) {
@@ -48,6 +58,7 @@ func (k *marker) acquire(ctx context.Context, ttl time.Duration) (*redlock.Lock,
 		wait = min(cleanupWait, ttl/4)
 	}
 	mark, err := k.m.Lock(ctx, k.resource, redlock.WithTTL(ttl), redlock.WithWait(wait), unlimitedAttempts, asMark)
+	k.until = time.Now().Add(ttl)
 	if err != nil && failure.Classify(err) != failure.Permanent && !errors.Is(err, redlock.ErrTaken) {
 		votes, voted := errors.AsType[*redlock.QuorumError](err)
 		k.foreign = k.foreign || !k.inDoubt && voted && votes.No > 0
@@ -62,7 +73,7 @@ func (k *marker) inspect(ctx context.Context) (redlock.State, error) {
 	state, _ := k.m.Inspect(ctx, k.resource) // a partial state is enough
 	others := 0
 	for _, n := range state.Nodes {
-		if holdsOtherData(n) {
+		if n.Foreign || n.Shared { // any generated token is a mark, because the stored formats include marks without a note
 			others++
 		}
 	}
@@ -73,14 +84,20 @@ func (k *marker) inspect(ctx context.Context) (redlock.State, error) {
 	return state, nil
 }
 
-// holdsOtherData reports whether a node has a key whose value, which may be empty, is not a generated token.
-// The stored formats include marks without a note, so any such token counts as a mark.
-func holdsOtherData(n redlock.NodeState) bool {
-	if n.Err != nil {
-		return errors.Is(n.Err, node.ErrWrongType) || errors.Is(n.Err, node.ErrLongValue)
+// remember leaves a mark that inspect has found with the manager, unless its run is in progress, and so can still
+// return ErrNotStarted.
+func (k *marker) remember(ctx context.Context, found redlock.State) {
+	memory := jobmark.MemoryOf(k.m)
+	mark := jobmark.Mark{Resource: k.resource, Token: found.Token, Until: time.Now().Add(found.Remaining)}
+	if !jobmark.Is(k.resource, found.Token) || !memory.IsNews(k.job, mark) {
+		return
 	}
-	exists := n.Token != "" || n.Remaining != 0
-	return exists && n.Owner == ""
+	if running, err := k.running(ctx); running || err != nil {
+		return
+	}
+	if state, _ := k.m.Inspect(ctx, k.resource); state.Token == mark.Token { // else the run has just removed it
+		memory.Remember(k.job, mark)
+	}
 }
 
 // settle gives the mark time to reach the slower nodes, in case the process exits next. A mark on a
@@ -98,6 +115,7 @@ func (k *marker) detach(mark *redlock.Lock) error {
 		return fmt.Errorf("recipes: mark %q: %w", k.resource, err)
 	}
 	k.detached = mark
+	jobmark.MemoryOf(k.m).Remember(k.job, jobmark.Mark{Resource: k.resource, Token: mark.Token(), Until: k.until})
 	return nil
 }
 
@@ -132,7 +150,7 @@ func (k *marker) nameIn(err error) error {
 	return fmt.Errorf("%w; to repeat the run, release %q", err, k.resource)
 }
 
-// remove releases a detached mark, even if ctx is done.
+// remove releases a detached mark, even if ctx is done. The manager forgets a mark that it tries to resume.
 func (k *marker) remove(ctx context.Context, mark *redlock.Lock) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unmarkTimeout)
 	defer cancel()

@@ -17,7 +17,7 @@ import (
 // The first caller marks the period, with a lock on Name+":period" that is left to expire about two
 // thirds of the period after its call. No clocks are compared. Every period runs exactly once as long as its
 // triggers are less than a third of the period apart. Of more frequent triggers, at most one in two thirds of
-// the period runs the job. If the nodes lose their data, a period can be repeated.
+// the period runs the job. "Marks" in docs/jobs.md says what happens if the nodes lose their data.
 type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
@@ -36,7 +36,7 @@ type Once struct {
 // the previous run still has the lock, it may have crashed, so Do waits for as long as a [Job] does.
 // [redlock.WithWait] replaces that time. It also makes Do wait through an outage, for a third of the period
 // at most, after which another caller's mark may be gone. The time to reconnect or a server's grace period
-// can delay the mark by 3s. If the period is only a few seconds, that can skip the next one.
+// can delay the mark by 5s. If the period is only a few seconds, that can skip the next one.
 // A restart quarantine counts as an outage.
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
@@ -76,14 +76,15 @@ func (o Once) Run(
 	}
 	start := time.Now()
 	wait, _ := redlock.WaitLimit(opts...)
-	mark, err := o.mark(ctx, start, wait)
+	k := newMarker(o.Manager, o.MarkManager, o.Name, ":period", jobmark.Job{Name: o.Name + ":period", Periodic: true})
+	mark, err := o.mark(ctx, k, start, wait)
 	if failure.IsContended(err) {
 		return false, ctx.Err()
 	}
 	if err != nil {
 		return false, err
 	}
-	ran, err = o.run(ctx, start, mark, fn, opts)
+	ran, err = o.run(ctx, k, start, mark, fn, opts)
 	if !ran && failure.IsContended(err) {
 		return false, cmp.Or(ctx.Err(), blocked(o.Name))
 	}
@@ -92,8 +93,7 @@ func (o Once) Run(
 
 // mark marks the period of a call that began at start. It retries through an outage for the time of wait, but for a
 // third of the period at most. A retry shortens the TTL by its delay, so that the mark expires as a prompt one would.
-func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*redlock.Lock, error) {
-	k := o.marker()
+func (o Once) mark(ctx context.Context, k *marker, start time.Time, wait time.Duration) (*redlock.Lock, error) {
 	fullTTL := o.Period - o.Period/3
 	deadline := start.Add(min(wait, o.Period/3))
 	ttl := fullTTL
@@ -114,6 +114,8 @@ func (o Once) mark(ctx context.Context, start time.Time, wait time.Duration) (*r
 		}
 		if removeLongerMark(ctx, k, state, fullTTL) {
 			mark, err = k.acquire(ctx, ttl)
+		} else {
+			k.remember(ctx, state)
 		}
 	}
 	if bad, rejected := ttlError(err); rejected {
@@ -138,11 +140,10 @@ func removeLongerMark(ctx context.Context, k *marker, state redlock.State, ttl t
 
 // run acquires the run lock and calls fn. The mark stays unless an error keeps fn from starting.
 func (o Once) run(
-	ctx context.Context, start time.Time, mark *redlock.Lock,
+	ctx context.Context, k *marker, start time.Time, mark *redlock.Lock,
 	fn func(context.Context, *redlock.Lock) error, opts []redlock.LockOption,
 ) (ran bool, err error) {
 	runLock := newRunLock(o.Manager, o.Name, o.Period, opts)
-	k := o.marker()
 	detach := func() error {
 		if err := k.detach(mark); !errors.Is(err, redlock.ErrExpired) { // it is meant to expire
 			return err
@@ -182,8 +183,4 @@ func (o Once) run(
 		return false, k.withdraw(ctx, mark, err)
 	}
 	return ran, err
-}
-
-func (o Once) marker() *marker {
-	return &marker{m: cmp.Or(o.MarkManager, o.Manager), resource: o.Name + ":period"}
 }

@@ -179,7 +179,7 @@ func TestOnce_TTL(t *testing.T) {
 	})
 }
 
-// A period can be longer than the guard. Data loss then repeats it, but without an overlap.
+// A period can be longer than the guard. Data loss then ends the run, but does not repeat it.
 func TestOnce_RestartGuard(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
 		cfg := redlock.Config{RestartGuard: 10 * time.Second}
@@ -194,7 +194,7 @@ func TestOnce_RestartGuard(t *testing.T) {
 		require.ErrorIs(t, errOf(second.Do(t.Context(), fail)), redlock.ErrNoQuorum)
 		require.ErrorIs(t, require.Receive(t, "the background call", done), redlock.ErrNotHeld)
 		faketime.Sleep(10 * time.Second)
-		wantStart(t, true)(second.Do(t.Context(), work(0)))
+		wantStart(t, false)(second.Do(t.Context(), fail))
 	})
 }
 

@@ -1,5 +1,6 @@
-// Package jobmark identifies the marks of scheduled runs. Mutual exclusion does not depend on a mark, so the restart
-// guard does not apply to it. The package is internal so that no user can request that for a lock.
+// Package jobmark identifies and remembers the marks of scheduled runs. Mutual exclusion does not depend on a mark, so
+// the restart guard does not apply to it, and a lost one is written back. The package is internal so that no user can
+// request that for a lock.
 package jobmark
 
 import "strings"

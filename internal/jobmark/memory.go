@@ -1,0 +1,92 @@
+package jobmark
+
+import (
+	"maps"
+	"sync"
+	"time"
+)
+
+// maxJobs bounds a [Memory], because a program may have a job for each message.
+const maxJobs = 1024
+
+// A Job is a series of runs.
+type Job struct {
+	Name     string
+	Periodic bool
+}
+
+// A Mark is the record of one run.
+type Mark struct {
+	Resource, Token string
+	Until           time.Time // when it expires
+}
+
+func (m Mark) supersedes(known Mark) bool {
+	return m.Token != known.Token && (m.Resource == known.Resource || m.Until.After(known.Until))
+}
+
+// A Memory has the latest mark of each job, so that a manager can write it to a new server. The zero value is empty.
+// It is safe for concurrent use.
+type Memory struct {
+	mu    sync.Mutex
+	marks map[Job]Mark // guarded by mu
+}
+
+// A Keeper gives the manager that embeds it a [Memory], without adding to its API.
+type Keeper struct{ kept Memory }
+
+func (k *Keeper) memory() *Memory { return &k.kept }
+
+// MemoryOf returns the memory of a manager.
+func MemoryOf(manager interface{ memory() *Memory }) *Memory { return manager.memory() }
+
+// Remember replaces the mark of job, unless mark is no news, such as that of a backfill. If there are too many jobs,
+// an expired mark or a job without a period makes room.
+func (m *Memory) Remember(job Job, mark Mark) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !mark.supersedes(m.marks[job]) {
+		return
+	}
+	if m.marks == nil {
+		m.marks = make(map[Job]Mark)
+	}
+	delete(m.marks, job)
+	if now := time.Now(); len(m.marks) == maxJobs {
+		maps.DeleteFunc(m.marks, func(_ Job, known Mark) bool { return now.After(known.Until) })
+	}
+	for other := range m.marks {
+		if len(m.marks) < maxJobs {
+			break
+		}
+		if !other.Periodic {
+			delete(m.marks, other)
+		}
+	}
+	if len(m.marks) < maxJobs {
+		m.marks[job] = mark
+	}
+}
+
+// IsNews reports whether mark is neither the known one of job, nor that of an earlier run.
+func (m *Memory) IsNews(job Job, mark Mark) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return mark.supersedes(m.marks[job])
+}
+
+// Forget forgets the mark of resource, if there is one.
+func (m *Memory) Forget(resource string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.marks, func(_ Job, mark Mark) bool { return mark.Resource == resource })
+}
+
+// Each calls f for each mark. Forget waits meanwhile, so a write that f sends precedes the removal of its mark.
+func (m *Memory) Each(f func(Mark)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, mark := range m.marks {
+		f(mark)
+	}
+}

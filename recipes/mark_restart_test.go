@@ -1,0 +1,173 @@
+package recipes_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// afterRestarts runs f for each trigger, by URI and through clients.
+func afterRestarts(t *testing.T, f func(t *testing.T, n *network, run trigger)) {
+	for _, onClients := range []bool{false, true} {
+		t.Run(fmt.Sprint("client=", onClients), func(t *testing.T) {
+			simulateEach(t, triggers, func(t *testing.T, n *network, run trigger) {
+				n.onClients = onClients
+				f(t, n, run)
+			})
+		})
+	}
+}
+
+// restartEmpty restarts all nodes without their data, and lets the managers by URI reconnect.
+func (n *network) restartEmpty() {
+	n.each((*fakeredis.Node).StartEmpty)
+	faketime.Sleep(time.Second)
+}
+
+// A manager that has set or found a mark writes it to new servers, with its token and its remaining time. That keeps
+// itself and others from repeating the run, with or without a guard.
+func TestMark_Restart(t *testing.T) {
+	for name, cfg := range map[string]redlock.Config{"default": {KeyPrefix: "app:"}, "guard": guarded} {
+		for _, finds := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", finds=", finds), func(t *testing.T) {
+				afterRestarts(t, func(t *testing.T, n *network, run trigger) {
+					ctx, m := t.Context(), n.admitted(cfg)
+					wantStart(t, true)(run(ctx, m, nil, work(0)))
+					if finds {
+						require.NoError(t, m.Close(ctx))
+						m = n.start(cfg).m
+						wantStart(t, false)(run(ctx, m, nil, fail))
+					}
+					isMark := func(key string) bool { return strings.Contains(key, "job:") }
+					keys := n.nodes[0].Keys()
+					key := keys[slices.IndexFunc(keys, isMark)]
+					token, expiry := n.nodes[0].Get(key), time.Now().Add(n.nodes[0].PTTL(key))
+					n.restartEmpty()
+					if cfg.RestartGuard > 0 {
+						faketime.Sleep(cfg.RestartGuard + 2*time.Second)
+					}
+					wantStart(t, false)(run(ctx, m, nil, fail))
+					wantStart(t, false)(run(ctx, n.start(cfg).m, nil, fail))
+					n.each(func(node *fakeredis.Node) {
+						require.Equal(t, "the token", node.Get(key), token)
+						require.Between(t, "the shift of the expiry", node.PTTL(key)-time.Until(expiry), -time.Second, time.Second)
+					})
+				})
+			})
+		}
+	}
+}
+
+// A trigger that has waited for the end of a quarantine gives the other managers time to write their marks back.
+func TestMark_WaitForQuarantine(t *testing.T) {
+	for i := range time.Duration(4) {
+		simulate(t, func(t *testing.T, n *network) {
+			ctx, job := t.Context(), recipes.Job{Manager: n.admitted(guarded), Name: "job", Period: day}
+			wantStart(t, true)(job.Run(ctx, work(0)))
+			job.Manager = n.start(guarded).m
+			require.NoError(t, job.Manager.Do(ctx, "a", work(0)))
+			n.restartEmpty()
+			faketime.Sleep(i * 370 * time.Millisecond)
+			wantStart(t, false)(job.Run(ctx, fail, redlock.WithWait(5*time.Minute)))
+		})
+	}
+}
+
+// A run by hand and a backfill do not displace the mark of the current period.
+func TestMark_RestartAfterOtherRun(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		ctx, job := t.Context(), recipes.Job{Manager: n.manager(), Name: "job", Period: day}
+		wantStart(t, true)(job.Run(ctx, work(0)))
+		wantStart(t, true)(job.RunKey(ctx, "by hand", work(0)))
+		wantStart(t, true)(job.RunAt(ctx, time.Now().Add(-day), work(0)))
+		n.restartEmpty()
+		wantStart(t, false)(job.Run(ctx, fail))
+		wantStart(t, false)(job.RunKey(ctx, "by hand", fail))
+	})
+}
+
+// A mark is not written back if the manager has removed it, or has found it during a run that then did not start.
+func TestMark_RestartAfterRemoval(t *testing.T) {
+	afterRestarts(t, func(t *testing.T, n *network, run trigger) {
+		ctx, m, witness := t.Context(), n.manager(), n.manager()
+		err := errOf(run(ctx, m, nil, func(context.Context, *redlock.Lock) error {
+			wantStart(t, false)(run(ctx, witness, nil, fail))
+			return recipes.ErrNotStarted
+		}))
+		require.ErrorIs(t, err, recipes.ErrNotStarted)
+		n.restartEmpty()
+		for _, other := range []*redlock.Manager{m, witness} { // on a client, that finds the new servers
+			require.NoError(t, other.Do(ctx, "a", work(0)))
+		}
+		wantStart(t, true)(run(ctx, m, nil, work(0)))
+
+		faketime.Sleep(time.Second)
+		require.NoError(t, m.ForceUnlock(ctx, n.nodes[0].Keys()[0]))
+		n.restartEmpty()
+		wantStart(t, true)(run(ctx, m, nil, work(0)))
+	})
+}
+
+// A mark that a running server has lost does not come back, so the run can start again.
+func TestMark_Flushed(t *testing.T) {
+	afterRestarts(t, func(t *testing.T, n *network, run trigger) {
+		m := n.manager()
+		for range 2 {
+			wantStart(t, true)(run(t.Context(), m, nil, work(0)))
+			n.each((*fakeredis.Node).FlushAll)
+			n.each((*fakeredis.Node).KillClients)
+			faketime.Sleep(time.Second)
+		}
+	})
+}
+
+// The manager overwrites no key, and tries again while the grace period lasts.
+func TestMark_KeyOccupied(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		wantStart(t, true)(triggers["Once"](t.Context(), n.manager(), nil, work(0)))
+		const key = "job:period"
+		token := n.nodes[0].Get(key)
+		n.each((*fakeredis.Node).StartEmpty)
+		n.nodes[0].Set(key, "rival", 1500*time.Millisecond)
+		n.nodes[1].Set(key, "rival", 5*time.Second)
+		faketime.Sleep(4 * time.Second)
+		require.Equal(t, "the key that was occupied briefly", n.nodes[0].Get(key), token)
+		require.Equal(t, "the other key", n.nodes[1].Get(key), "rival")
+		faketime.Sleep(time.Minute)
+		require.Equal(t, "the other key after the period", n.nodes[1].Get(key), "")
+	})
+}
+
+// A manager remembers the latest run of 1,024 jobs. One for each message does not displace those with a period.
+func TestMark_MemoryLimit(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		n.nodes = n.nodes[:1]
+		ctx, m := t.Context(), n.manager()
+		daily := recipes.Job{Manager: m, Name: "job", Period: day}
+		hourly := recipes.Job{Manager: m, Name: "job", Period: time.Hour}
+		for _, job := range []recipes.Job{daily, hourly} {
+			wantStart(t, true)(job.Run(ctx, work(0)))
+		}
+		start := time.Now()
+		faketime.Sleep(time.Hour)
+		wantStart(t, true)(hourly.Run(ctx, work(0)))
+		wantStart(t, false)(hourly.RunAt(ctx, start, fail)) // an earlier run does not displace the latest
+		for i := range 1100 {
+			wantStart(t, true)(recipes.Job{Manager: m, Name: fmt.Sprint("message", i)}.RunKey(ctx, "key", work(0)))
+		}
+		n.restartEmpty()
+		require.Equal(t, "marks", len(n.nodes[0].Keys()), 1024)
+		for _, job := range []recipes.Job{daily, hourly} {
+			wantStart(t, false)(job.Run(ctx, fail))
+		}
+	})
+}
