@@ -104,6 +104,12 @@ type Config struct {
 	// end early. Set a guard if a holder needs its whole TTL.
 	RestartGuard time.Duration
 
+	// AllowEviction accepts a server with any maxmemory-policy, without a warning. Set it only if the locks merely save
+	// work, because an evicted lock can get a second holder. By default, a server that has a memory limit and
+	// volatile-ttl, an LFU policy or a random one does not vote, and any other policy but noeviction causes a warning.
+	// The policy is read when the manager connects, and on a cluster from one master.
+	AllowEviction bool
+
 	// ConfigKeys lets [New] refuse a setting that a decoder has dropped. It is not for use by programs.
 	settings.ConfigKeys `mapstructure:",squash" koanf:",squash" yaml:",inline" ignored:"true"`
 }
@@ -257,6 +263,7 @@ func (c *Config) places() map[string]any {
 		"auto_renew":      &c.AutoRenew,
 		"renew_interval":  &c.RenewInterval,
 		"restart_guard":   &c.RestartGuard,
+		"allow_eviction":  &c.AllowEviction,
 	}
 }
 

@@ -29,6 +29,7 @@ type ConfigKeys struct {
 	DroppedDriftFactor   any `mapstructure:"drift_factor" koanf:"drift_factor" toml:"drift_factor,omitempty" yaml:"drift_factor,omitempty" json:"-"`
 	DroppedAutoRenew     any `mapstructure:"auto_renew" koanf:"auto_renew" toml:"auto_renew,omitempty" yaml:"auto_renew,omitempty" json:"-"`
 	DroppedRenewInterval any `mapstructure:"renew_interval" koanf:"renew_interval" toml:"renew_interval,omitempty" yaml:"renew_interval,omitempty" json:"-"`
+	DroppedAllowEviction any `mapstructure:"allow_eviction" koanf:"allow_eviction" toml:"allow_eviction,omitempty" yaml:"allow_eviction,omitempty" json:"-"`
 
 	DroppedEnvNodes        secret `env:"NODES" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`
 	DroppedEnvKeyPrefix    string `env:"KEY_PREFIX" envDefault:"" mapstructure:"-" koanf:"-" toml:"-" yaml:"-" json:"-"`

@@ -494,3 +494,12 @@ func TestDoctor_ServerState(t *testing.T) {
 		t.Errorf("the fix mentions TLS:\n%s", text)
 	}
 }
+
+// A policy that the library refuses is one finding, which allow_eviction accepts.
+func TestDoctor_AllowEviction(t *testing.T) {
+	b := newBed(t, 0)
+	b.addYoung(servers.Options{Config: []string{"maxmemory 100mb", "maxmemory-policy allkeys-lfu"}})
+	b.doctor(1, counts{"eviction failed": 1, "permissions ok": 1, "quorum failed": 1})
+	b.write("config", "allow_eviction: true")
+	b.requireFindings(b.run("redlock doctor --config config --json", 0), counts{"eviction ok": 1, "quorum ok": 1})
+}

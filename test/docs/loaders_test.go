@@ -60,7 +60,7 @@ func newLoaded(t *testing.T, load loader, settings dict) error {
 
 var droppedSettings = dict{
 	"key_prefix": "lock:", "restart_guard": "30s", "node_timeout": "1s", "retry_delay_min": "10ms",
-	"retry_delay_max": "1s", "drift_factor": 0.1, "auto_renew": true, "renew_interval": 2,
+	"retry_delay_max": "1s", "drift_factor": 0.1, "auto_renew": true, "renew_interval": 2, "allow_eviction": true,
 }
 
 // New refuses each setting that a loader has dropped, and names the remedy.

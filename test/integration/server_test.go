@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/proxy"
 	"github.com/redlock-go/redlock/test/internal/servers"
@@ -59,7 +60,7 @@ func TestServer_NoScripts(t *testing.T) {
 // A policy that can evict locks causes one warning that names it.
 func TestServer_EvictionPolicy(t *testing.T) {
 	t.Parallel()
-	for policy, want := range map[string]int{"volatile-lru": 1, "allkeys-lfu": 1, "noeviction": 0} {
+	for policy, want := range map[string]int{"volatile-lru": 1, "allkeys-lru": 1, "noeviction": 0} {
 		t.Run(policy, func(t *testing.T) {
 			s := servers.Start(t, servers.Default, evicting(policy))
 			onBothTransports(t, s.URI(), func(t *testing.T, node redlock.Node) { wantWarnings(t, node, policy, want) })
@@ -70,6 +71,33 @@ func TestServer_EvictionPolicy(t *testing.T) {
 		c := servers.StartCluster(t, servers.Default, options)
 		wantWarnings(t, parse(t, c.URI()), "volatile-lru", 1)
 	})
+}
+
+// A policy that evicts renewed locks is refused, unless the server has no memory limit. AllowEviction accepts any
+// policy without a warning.
+func TestServer_EvictionRefused(t *testing.T) {
+	t.Parallel()
+	s := servers.Start(t, servers.Default, servers.Options{})
+	set := func(name, value string) { require.NoError(t, s.Client.ConfigSet(t.Context(), name, value).Err()) }
+	nodes := []redlock.Node{parse(t, s.URI()), borrow(t, redis.NewClient(&redis.Options{Addr: s.Addr}))}
+	for _, policy := range []string{"volatile-ttl", "volatile-lfu", "allkeys-lfu", "volatile-random", "allkeys-random"} {
+		set("maxmemory-policy", policy)
+		for _, node := range nodes {
+			set("maxmemory", "100mb")
+			_, err := open(t, node).TryLock(t.Context(), "a")
+			requirelock.ConfigError(t, err, "nodes[0]", policy, "noeviction", "allow_eviction")
+
+			var log strings.Builder
+			cfg := patient(redlock.Config{Nodes: []redlock.Node{node}, AllowEviction: true})
+			m := openConfig(t, cfg, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+			require.NoError(t, cycle(t.Context(), m, "a"))
+			closeManager(t, m)
+			require.Equal(t, "the log", log.String(), "")
+
+			set("maxmemory", "0")
+			require.NoError(t, cycle(t.Context(), open(t, node), "a"))
+		}
+	}
 }
 
 func evicting(policy string) servers.Options {

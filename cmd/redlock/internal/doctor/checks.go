@@ -209,10 +209,12 @@ const applySetting = "with CONFIG SET, here and on any replicas, " +
 	"and save that with CONFIG REWRITE or in the arguments of the next start, " +
 	"and in any tool that writes the configuration"
 
-func (s server) eviction() verdict {
+func (s server) eviction(cfg redlock.Config) verdict {
 	const fix = "set maxmemory-policy noeviction " + applySetting +
 		"; on a hosted service, set that policy in the provider's settings"
 	switch policy := s.info["maxmemory_policy"]; {
+	case cfg.AllowEviction:
+		return ok("allow_eviction accepts any policy")
 	case policy == "":
 		return notReported("maxmemory_policy")
 	case policy == "noeviction":

@@ -38,7 +38,7 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 			}
 			all.add(name, s.address, "role", s.role(n.config))
 			all.add(name, s.address, "independence", s.independence(nodes, i))
-			all.add(name, s.address, "eviction", s.eviction())
+			all.add(name, s.address, "eviction", s.eviction(cfg))
 			all.add(name, s.address, "persistence", s.persistence(cfg))
 			all.add(name, s.address, "round trip", s.latency(cfg))
 		}
@@ -58,6 +58,7 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 
 func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) node {
 	n := node{config: config}
+	cfg.AllowEviction = true // that has a check of its own
 	unguarded := cfg
 	unguarded.RestartGuard = 0 // a quarantine would hide the results
 	err := withNode(ctx, unguarded, config, func(m *redlock.Manager) error {
