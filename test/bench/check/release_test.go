@@ -21,7 +21,7 @@ const minOfPrevious = 0.9
 func BenchmarkPreviousRelease(b *testing.B) {
 	for _, c := range []struct {
 		name  string
-		nodes int
+		nodes int // 0 for a cluster
 		flags []string
 	}{
 		{"1 caller", 5, nil},
@@ -29,9 +29,16 @@ func BenchmarkPreviousRelease(b *testing.B) {
 		{"1 caller on a client", 1, []string{"-clients"}},
 		{"64 callers on a client", 1, []string{"-callers=64", "-clients"}},
 		{"8 contending managers", 5, []string{"-callers=8", "-contended"}},
+		{"1 caller on a cluster", 0, []string{"-cluster"}},
+		{"1 caller on a cluster client", 0, []string{"-cluster", "-clients"}},
+		{"64 callers on a cluster", 0, []string{"-callers=64", "-cluster"}},
+		{"64 callers on a cluster client", 0, []string{"-callers=64", "-cluster", "-clients"}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			args := c.flags
+			if c.nodes == 0 {
+				args = append(args, servers.StartCluster(b, servers.Installed, servers.ClusterOptions{NoReplicas: true}).Addrs()...)
+			}
 			for _, s := range servers.StartN(b, servers.Installed, c.nodes, servers.Options{}) {
 				args = append(args, s.Addr)
 			}

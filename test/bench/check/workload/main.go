@@ -26,6 +26,7 @@ var (
 	callers   = flag.Int("callers", 1, "number of concurrent callers")
 	contended = flag.Bool("contended", false, "give each caller its own manager, and all the same resource")
 	onClients = flag.Bool("clients", false, "reach the servers through go-redis clients")
+	cluster   = flag.Bool("cluster", false, "treat the servers as the members of one cluster")
 )
 
 // A caller acquires one resource in a loop.
@@ -79,7 +80,13 @@ func newCallers(addrs []string) ([]caller, error) {
 }
 
 func newManager(addrs []string) (*redlock.Manager, error) {
-	if !*onClients {
+	switch {
+	case *cluster && *onClients:
+		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: addrs})
+		return redlock.New(redlock.Config{Nodes: []redlock.Node{redlock.Client(client)}})
+	case *cluster:
+		return redlock.New(redlock.Config{Nodes: []redlock.Node{{Cluster: addrs}}})
+	case !*onClients:
 		return redlock.Open(addrs...)
 	}
 	var cfg redlock.Config
