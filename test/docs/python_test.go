@@ -300,10 +300,10 @@ func TestPython_Page(t *testing.T) {
 		}
 	}
 	for task, want := range map[string]string{
-		"Acquire":                "WithAutoRenew",
-		"Acquire without a wait": "WithAutoRenew",
-		"Take over a lock":       "WithAutoRenew",
-		"Add time":               "ExtendBy",
+		"Acquire":                  "WithAutoRenew",
+		"Do not wait for a holder": "WithAutoRenew",
+		"Take over a lock":         "WithAutoRenew",
+		"Add time":                 "ExtendBy",
 
 		"Run a block that extends its lock": "ExtendBy",
 	} {

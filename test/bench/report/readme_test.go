@@ -32,8 +32,8 @@ func TestREADME_Throughput(t *testing.T) {
 	}
 }
 
-// A lone caller loses what the README says: at most 0.1 ms for each cycle, to one digit, and with a distant server no
-// more than the benchmarks page can resolve.
+// A lone caller loses what the README says for each cycle, to one digit, and with a distant server no more than the
+// benchmarks page can resolve.
 func TestREADME_LoneCaller(t *testing.T) {
 	t.Parallel()
 	_, onCluster := clusterThroughput(t)
