@@ -108,21 +108,18 @@ func TestTryLock_OneRoundTrip(t *testing.T) {
 		list := newResource(t)
 		require.NoError(t, q.servers[0].Client.RPush(t.Context(), list, "item").Err())
 		defer q.drop(t, list, 0)
-		relay := proxy.StartRelay(t, q.servers[0].Addr, 20*time.Millisecond)
-		m := open(t, redlock.Addr("127.0.0.1", relay.Port))
+		m := open(t, q.nodes[0])
 		require.NoError(t, m.Ping(t.Context()))
 
-		// A health check can add a round trip, so the best of three calls counts.
-		tryLock := func(resource string) (err error) {
-			var counts []int
-			for range 3 {
-				before := relay.RoundTrips()
-				_, err = m.TryLock(t.Context(), resource)
-				counts = append(counts, relay.RoundTrips()-before)
-			}
-			if slices.Min(counts) > 1 {
-				t.Errorf("%v: took %v round trips, want 1", err, counts)
-			}
+		// A heartbeat or a late check for a load balancer can fall into any call, so their commands do not count.
+		commands := func() int {
+			isCheck := func(name string) bool { return name == "INFO" || name == "HELLO" || name == "PING" }
+			return len(slices.DeleteFunc(q.proxies[0].Commands(), isCheck))
+		}
+		tryLock := func(resource string) error {
+			before := commands()
+			_, err := m.TryLock(t.Context(), resource)
+			require.Equal(t, "commands", commands()-before, 1)
 			return err
 		}
 		require.ErrorIs(t, tryLock(held), redlock.ErrTaken)
