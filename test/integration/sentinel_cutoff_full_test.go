@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
@@ -28,11 +29,37 @@ func onMaster(
 	node := redlock.Node{Sentinels: sentinels, Master: "leader", Dialer: dial}
 	if byClient {
 		options := &redis.FailoverOptions{MasterName: "leader", SentinelAddrs: sentinels, Dialer: dial}
-		node = borrow(t, redis.NewFailoverClient(options))
+		client := redis.NewFailoverClient(options)
+		node = borrow(t, client)
+		warmPool(t, client)
 	}
 	m := openConfig(t, redlock.Config{Nodes: []redlock.Node{node}})
 	require.Eventually(t, func() error { return cycle(t.Context(), m, newResource(t)) })
 	return m
+}
+
+// warmPool opens as many connections as a manager may use at once. A failover client cannot open one while its
+// Sentinels are out of reach, and a release in the background can overlap with the next call.
+func warmPool(t *testing.T, client *redis.Client) {
+	const conns = 4
+	require.Eventually(t, func() error {
+		var calls errgroup.Group
+		for range conns {
+			calls.Go(func() error {
+				pipe := client.Pipeline()
+				pipe.Do(t.Context(), "WAIT", 99, 200) // keeps the connection busy
+				_, err := pipe.Exec(t.Context())
+				return err
+			})
+		}
+		if err := calls.Wait(); err != nil {
+			return err
+		}
+		if idle := client.PoolStats().PipelineStats.IdleConns; idle < conns {
+			return fmt.Errorf("%d idle connections", idle)
+		}
+		return nil
+	})
 }
 
 // awaitAcknowledgments returns when both replicas of master have reported an offset.
@@ -64,7 +91,8 @@ func TestCutOff_Partition(t *testing.T) {
 				},
 			})
 			master := s.Groups[0].Servers[0]
-			links, routes := []*proxy.Relay{toMaster}, map[string]string{toMaster.Addr: master.Addr}
+			sameSide := proxy.StartRelay(t, master.Addr, 6*time.Millisecond) // the holder's commands then overlap
+			links, routes := []*proxy.Relay{toMaster}, map[string]string{toMaster.Addr: sameSide.Addr}
 			for _, address := range s.Addrs() {
 				link := proxy.StartRelay(t, address, 0)
 				links, routes[address] = append(links, link), link.Addr
