@@ -319,32 +319,54 @@ func TestClusterGrace_RedirectedAcquire(t *testing.T) {
 	})
 }
 
-// A check that is redirected does not vouch for the other acquires of its pipeline.
+// A check that is redirected does not vouch for the acquires of other slots in its pipeline, whether they stay on
+// their master or go to a third one.
 func TestClusterGrace_RedirectedCheck(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		holder, migrating := c.newManager(), c.homeTag()
-		var held []*redlock.Lock
-		for i := range 20 {
-			held = append(held, c.mustLock(holder, fmt.Sprint(slotTag, i), longTTL))
-		}
-		c.Migrate(migrating, c.other)
-		faketime.Advance(graceRetry)
-		c.home.Master().StartEmpty()
-		rival := c.newManager() // its calls share pipelines when it has connected
-		var calls sync.WaitGroup
-		for _, lock := range held {
-			calls.Go(func() {
-				if _, err := rival.TryLock(t.Context(), lock.Resource()); err != nil || lock.Valid() {
-					t.Errorf("TryLock = %v, and the first holder has %v; want nil and a lost lock", err, lock.Err())
+	for name, moves := range map[string]bool{"same master": false, "third master": true} {
+		t.Run(name, func(t *testing.T) {
+			onClusters(t, func(t *testing.T, c *clusterRig) {
+				holder, migrating, loser := c.newManager(), c.homeTag(), c.home
+				if moves {
+					loser = c.addShard()
+					c.Migrate(slotTag, loser)
 				}
+				var held []*redlock.Lock
+				for i := range 20 {
+					held = append(held, c.mustLock(holder, fmt.Sprint(slotTag, i), longTTL))
+				}
+				c.Migrate(migrating, c.other)
+				faketime.Advance(graceRetry)
+				loser.Master().StartEmpty()
+				rival := c.newManager() // its calls share pipelines when it has connected
+				var calls sync.WaitGroup
+				for _, lock := range held {
+					calls.Go(func() {
+						if _, err := rival.TryLock(t.Context(), lock.Resource()); err != nil || lock.Valid() {
+							t.Errorf("TryLock = %v, and the first holder has %v; want nil and a lost lock", err, lock.Err())
+						}
+					})
+				}
+				faketime.Advance(time.Microsecond)
+				for i := range 3 {
+					calls.Go(func() { _ = rival.Do(t.Context(), fmt.Sprint(migrating, i), noWork) })
+				}
+				calls.Wait()
 			})
-		}
-		faketime.Advance(time.Microsecond)
-		for i := range 3 {
-			calls.Go(func() { _ = rival.Do(t.Context(), fmt.Sprint(migrating, i), noWork) })
-		}
-		calls.Wait()
+		})
+	}
+}
+
+// An acquire whose check is redirected with it needs no second one.
+func TestClusterGrace_OneRedirectedCheck(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m := c.connected()
+		c.Migrate(slotTag, c.other)
+		faketime.Advance(time.Second)
+		checks := countChecks(c.other.Master(), "")
+		c.timeLock(m, slotTag)
+		require.Equal(t, "checks", checks.Load(), 1)
 	})
 }
 
