@@ -370,6 +370,42 @@ func TestClusterGrace_OneRedirectedCheck(t *testing.T) {
 	})
 }
 
+// If a migration ends between an acquire and its check, the first gets ASK and the second MOVED. The check still comes
+// last, because the target could otherwise restart unnoticed between them.
+func TestClusterGrace_RedirectOrder(t *testing.T) {
+	t.Parallel()
+	for range 50 { // the order of a map is seldom wrong
+		synctest.Test(t, func(t *testing.T) {
+			const resource = slotTag + "a"
+			c := newClusterRig(t, clusterKind{replicas: 1})
+			m := c.connected()
+			migration := c.Migrate(slotTag, c.other)
+			finished := make(chan struct{})
+			finish := sync.OnceFunc(func() {
+				migration.Finish()
+				close(finished)
+			})
+			c.home.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+				if isMasterCheck(cmd) && slices.Contains(cmd.Args, resource) {
+					go finish()
+					a.Until = finished
+				}
+				return a
+			})
+			var first atomic.Pointer[fakeredis.Command]
+			c.other.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+				if slices.Contains(cmd.Args, resource) {
+					first.CompareAndSwap(nil, &cmd)
+				}
+				return a
+			})
+			c.mustLock(m, resource)
+			<-finished
+			require.Equal(t, "the check came first", isMasterCheck(*first.Load()), false)
+		})
+	}
+}
+
 // A manager notices a promotion under an address of its first slot map, even if it has never used that shard.
 func TestClusterGrace_Failback(t *testing.T) {
 	t.Parallel()

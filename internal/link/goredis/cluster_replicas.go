@@ -2,7 +2,9 @@ package goredis
 
 import (
 	"context"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -32,8 +34,10 @@ func (t *Transport) executeOnMaster(pl *pipeline, r *route, commands []pipelined
 			redirected[to] = append(redirected[to], i)
 		}
 	}
-	for to, indexes := range redirected {
-		t.follow(pl, r, master, to, commands, indexes)
+	// A check ends its pipeline, and must not overtake the acquires for which it counts.
+	byLastCommand := func(a, b redirect) int { return slices.Max(redirected[a]) - slices.Max(redirected[b]) }
+	for _, to := range slices.SortedFunc(maps.Keys(redirected), byLastCommand) {
+		t.follow(pl, r, master, to, commands, redirected[to])
 	}
 }
 
