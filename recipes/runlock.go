@@ -12,6 +12,7 @@ import (
 )
 
 // ErrBlocked means that a run has not started, here or elsewhere, because an earlier run is still in progress.
+// With [Job.AtLeastOnce], it can also mean that this run is in progress elsewhere, and may yet fail.
 var ErrBlocked = errors.New("recipes: blocked by an earlier run")
 
 func blocked(name string) error { return fmt.Errorf("%w of %q", ErrBlocked, name) }

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/failure"
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -16,15 +18,20 @@ const (
 
 	minMarkPoll = 10 * time.Millisecond
 	maxMarkPoll = time.Second
+
+	// finishTimeout limits how long a finished run tries to set its mark in an outage.
+	finishTimeout = 10 * time.Second
 )
 
-// A trigger is one call for one identity. Only the holder of the run lock sets the mark, immediately
-// before it starts the run.
+// A trigger is one call for one identity. Only the holder of the run lock sets the mark: immediately
+// before it starts the run, or with atLeastOnce when the run has succeeded.
 type trigger struct {
 	lock    *runLock
 	marker  *marker
 	markTTL func() (time.Duration, error)
 	fn      func(context.Context, *redlock.Lock) error
+
+	atLeastOnce bool
 
 	ran, ranElsewhere bool // ran means that fn was called
 }
@@ -34,7 +41,7 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 	start := time.Now()
 	err := t.checkMark(ctx)
 	if err == nil && !t.ranElsewhere {
-		err = t.lock.do(ctx, 0, t.markAndRun)
+		err = t.lock.do(ctx, 0, t.runOnce)
 	}
 	if !t.mayRetry(ctx, err) {
 		return err
@@ -65,7 +72,7 @@ func (t *trigger) mayRetry(ctx context.Context, err error) bool {
 // await waits for the run lock, but only for as long as the run has not started elsewhere.
 func (t *trigger) await(ctx context.Context, wait time.Duration) error {
 	if t.marker.inDoubt {
-		return t.lock.do(ctx, wait, t.markAndRun)
+		return t.lock.do(ctx, wait, t.runOnce)
 	}
 	waiting, giveUp := context.WithCancel(ctx)
 	defer giveUp()
@@ -90,7 +97,7 @@ func (t *trigger) await(ctx context.Context, wait time.Duration) error {
 		if t.ranElsewhere {
 			return nil
 		}
-		return t.markAndRun(ctx, lock)
+		return t.runOnce(ctx, lock)
 	})
 }
 
@@ -99,16 +106,23 @@ func (t *trigger) checkMark(ctx context.Context) (err error) {
 	return err
 }
 
-// markAndRun runs the job under the run lock, unless it has a mark.
-func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock) error {
+// runOnce runs the job under the run lock, unless it has a mark.
+func (t *trigger) runOnce(ctx context.Context, lock *redlock.Lock) error {
 	ttl, err := t.markTTL()
 	if err != nil {
 		return err
 	}
-	mark, err := t.marker.acquire(ctx, ttl)
-	if bad, rejected := ttlError(err); rejected {
+	if bad, rejected := ttlError(jobmark.CheckTTL(t.marker.m, ttl)); rejected {
 		return invalid("Retention", "%v is not a usable TTL (%s: %s)", ttl.Round(time.Second), bad.Field, bad.Msg)
 	}
+	if t.atLeastOnce {
+		return t.runAndMark(ctx, lock, ttl)
+	}
+	return t.markAndRun(ctx, lock, ttl)
+}
+
+func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock, ttl time.Duration) error {
+	mark, err := t.marker.acquire(ctx, ttl)
 	switch {
 	case errors.Is(err, redlock.ErrTaken):
 		t.ranElsewhere = true
@@ -127,4 +141,45 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock) error {
 	t.ran = true
 	defer t.marker.settle(ctx)
 	return t.marker.run(ctx, mark, func() error { return t.fn(ctx, lock) })
+}
+
+func (t *trigger) runAndMark(ctx context.Context, lock *redlock.Lock, ttl time.Duration) error {
+	if err := t.checkMark(ctx); err != nil || t.ranElsewhere {
+		return err
+	}
+	if !lock.Valid() || ctx.Err() != nil {
+		return ctx.Err() // Do reports why the lock has canceled ctx
+	}
+	t.ran = true
+	if err := t.fn(ctx, lock); err != nil {
+		return err
+	}
+	if err := t.markFinished(ctx, ttl); err != nil {
+		return fmt.Errorf("recipes: the run has finished, but can be repeated, because its mark could not be set: %w", err)
+	}
+	return nil
+}
+
+// markFinished sets the mark of a run that has succeeded, even if ctx is done. ttl is the mark's from before the run.
+func (t *trigger) markFinished(ctx context.Context, ttl time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	defer cancel()
+	for {
+		if left, err := t.markTTL(); err == nil { // else the run has outlasted its retention
+			ttl = left
+		}
+		mark, err := t.marker.acquire(ctx, ttl)
+		if err == nil {
+			err = t.marker.detach(mark)
+		}
+		switch mayPass := failure.IsOutage(err) || failure.IsContended(err); {
+		case err == nil:
+			t.marker.settle(ctx)
+			return nil
+		case errors.Is(err, redlock.ErrTaken) && !t.marker.inDoubt: // the lock was lost, and another run has finished
+			return nil
+		case !mayPass || !pause(ctx, retryDelay):
+			return err
+		}
+	}
 }

@@ -32,14 +32,6 @@ type Memory struct {
 	marks map[Job]Mark // guarded by mu
 }
 
-// A Keeper gives the manager that embeds it a [Memory], without adding to its API.
-type Keeper struct{ kept Memory }
-
-func (k *Keeper) memory() *Memory { return &k.kept }
-
-// MemoryOf returns the memory of a manager.
-func MemoryOf(manager interface{ memory() *Memory }) *Memory { return manager.memory() }
-
 // Remember replaces the mark of job, unless mark is no news, such as that of a backfill. If there are too many jobs,
 // an expired mark or a job without a period makes room.
 func (m *Memory) Remember(job Job, mark Mark) {

@@ -1,0 +1,257 @@
+package recipes_test
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+const mayRepeat = "the run has finished, but can be repeated"
+
+func repeatable(m *redlock.Manager) recipes.Job {
+	return recipes.Job{Manager: m, Name: "job", Period: day, AtLeastOnce: true}
+}
+
+// onBothTransports runs f by URI and through clients.
+func onBothTransports(t *testing.T, f func(*testing.T, *network)) {
+	simulateEach(t, map[string]bool{"address": false, "client": true}, func(t *testing.T, n *network, onClients bool) {
+		n.onClients = onClients
+		f(t, n)
+	})
+}
+
+// A run that does not return nil is repeated by the next trigger, on any machine, and a finished one is not. Without
+// AtLeastOnce, none is repeated.
+func TestAtLeastOnce_Interrupted(t *testing.T) {
+	for name, interrupt := range map[string]func(ctx context.Context, p process, cancel func()) error{
+		"error": func(context.Context, process, func()) error { return errJob },
+		"panic": func(context.Context, process, func()) error { panic(errJob) },
+		"shutdown": func(ctx context.Context, _ process, cancel func()) error {
+			cancel()
+			return ctx.Err()
+		},
+		"crash": func(ctx context.Context, p process, _ func()) error {
+			p.host.Crash()
+			<-ctx.Done()
+			return ctx.Err()
+		},
+	} {
+		for _, atLeastOnce := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ", AtLeastOnce=", atLeastOnce), func(t *testing.T) {
+				onBothTransports(t, func(t *testing.T, n *network) {
+					p, started := n.start(redlock.Config{}), false
+					job := repeatable(p.m)
+					job.AtLeastOnce = atLeastOnce
+					func() {
+						ctx, cancel := context.WithCancel(t.Context())
+						defer cancel()
+						defer func() { _ = recover() }()
+						_, _ = job.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+							started = true
+							return interrupt(ctx, p, cancel)
+						})
+					}()
+					require.Equal(t, "started", started, true)
+					job.Manager = n.manager()
+					wantStart(t, atLeastOnce)(job.Run(t.Context(), work(0)))
+					job.Manager = n.manager()
+					wantStart(t, false)(job.Run(t.Context(), fail))
+				})
+			})
+		}
+	}
+}
+
+// A trigger waits for the run in progress. It skips one that finishes, takes over one that fails, and is blocked by
+// one that outlasts its wait.
+func TestAtLeastOnce_InProgress(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes        time.Duration
+		result, want error
+		takesOver    bool
+	}{
+		"finishes": {takes: 5 * time.Second},
+		"fails":    {takes: 5 * time.Second, result: errJob, takesOver: true},
+		"lasts":    {takes: time.Minute, want: recipes.ErrBlocked},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, func(t *testing.T, n *network) {
+				first, start := repeatable(n.manager()), time.Now()
+				done := background(func() error {
+					return errOf(first.Run(t.Context(), func(context.Context, *redlock.Lock) error {
+						faketime.Sleep(c.takes)
+						return c.result
+					}))
+				})
+				faketime.Sleep(time.Second)
+				ran, err := repeatable(n.manager()).Run(t.Context(), work(0))
+				require.ErrorIs(t, err, c.want)
+				require.Equal(t, "ran", ran, c.takesOver)
+				end := min(c.takes, 16*time.Second)
+				require.Between(t, "the end of the wait", time.Since(start), end-time.Second/5, end+time.Second/5)
+				require.ErrorIs(t, <-done, c.result)
+			})
+		})
+	}
+}
+
+// Of many simultaneous triggers, one runs the job. The mark precedes the release, and the next holder looks for it.
+func TestAtLeastOnce_Simultaneous(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		runs := make(chan struct{}, 5)
+		var calls []<-chan error
+		for range cap(runs) {
+			job := repeatable(n.manager())
+			calls = append(calls, background(func() error {
+				return errOf(job.Run(t.Context(), func(context.Context, *redlock.Lock) error {
+					runs <- struct{}{}
+					faketime.Sleep(3 * time.Second)
+					return nil
+				}))
+			}))
+		}
+		for _, done := range calls {
+			require.NoError(t, <-done)
+		}
+		require.Equal(t, "runs", len(runs), 1)
+	})
+}
+
+// A finished run is marked whatever has happened to its context and its lock, and after an outage of under 10s. If it
+// cannot be, the error says so, and the run is repeated.
+func TestAtLeastOnce_Finish(t *testing.T) {
+	type run struct {
+		n      *network
+		m      *redlock.Manager
+		cancel func()
+	}
+	outage := func(d time.Duration) func(context.Context, run) {
+		return func(_ context.Context, r run) {
+			r.n.each((*fakeredis.Node).Kill)
+			time.AfterFunc(d, func() { r.n.each((*fakeredis.Node).Start) })
+		}
+	}
+	for name, c := range map[string]struct {
+		event  func(context.Context, run)
+		unsure error // why there is no mark
+	}{
+		"canceled": {event: func(_ context.Context, r run) { r.cancel() }},
+		"lock lost": {event: func(ctx context.Context, r run) {
+			r.n.each((*fakeredis.Node).FlushAll)
+			<-ctx.Done()
+		}},
+		"short outage": {event: outage(5 * time.Second)},
+		"lost replies": {event: func(_ context.Context, r run) {
+			r.n.each(func(node *fakeredis.Node) { node.DropReplies(true) })
+			time.AfterFunc(3*time.Second, func() { r.n.each(func(node *fakeredis.Node) { node.DropReplies(false) }) })
+		}},
+		"long outage": {outage(15 * time.Second), redlock.ErrNoQuorum},
+		"closed": {func(ctx context.Context, r run) {
+			go r.m.Close(context.Background())
+			<-ctx.Done()
+		}, redlock.ErrClosed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, func(t *testing.T, n *network) {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				m := n.manager()
+				var finished time.Time
+				ran, err := repeatable(m).Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+					c.event(ctx, run{n, m, cancel})
+					finished = time.Now()
+					return nil
+				}, redlock.WithIgnoreReleaseError())
+				require.Equal(t, "ran", ran, true)
+				require.ErrorIs(t, err, c.unsure)
+				if c.unsure != nil {
+					require.ErrorContains(t, err, mayRepeat)
+				}
+				require.Between(t, "the time after the run", time.Since(finished), 0, 11*time.Second)
+				faketime.Sleep(time.Minute)
+				wantStart(t, c.unsure != nil)(repeatable(n.manager()).Run(t.Context(), work(0)))
+			})
+		})
+	}
+}
+
+// A run whose lock was lost has no error of its own if another has finished first.
+func TestAtLeastOnce_Overtaken(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		wantStart(t, true)(repeatable(n.manager()).Run(t.Context(), func(context.Context, *redlock.Lock) error {
+			n.each((*fakeredis.Node).FlushAll)
+			return errOf(repeatable(n.manager()).Run(t.Context(), work(0)))
+		}, redlock.WithIgnoreReleaseError()))
+	})
+}
+
+// The mark of a period expires at the same time however long the run takes. That of a key counts from the run's end.
+func TestAtLeastOnce_Expiry(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		const retention = 10 * time.Hour
+		job, start := repeatable(n.manager()), time.Now()
+		job.Retention = retention
+		wantStart(t, true)(job.Run(t.Context(), work(5*time.Minute)))
+		expiry := time.Since(start) + n.nodes[0].PTTL(n.nodes[0].Keys()[0])
+		require.Between(t, "the expiry", expiry-day-retention-retention/10, -time.Second, time.Second)
+		wantStart(t, true)(job.RunKey(t.Context(), "key", work(5*time.Minute)))
+		require.Between(t, "the TTL", n.nodes[0].PTTL("job:run:key"), retention-time.Second, retention)
+	})
+}
+
+// Settings with which a run could not be marked, or could overlap itself, are rejected before it starts.
+func TestAtLeastOnce_Invalid(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		job := repeatable(n.manager())
+		requirelock.ConfigError(t, errOf(job.Run(t.Context(), fail, redlock.WithPermits(2))), "WithPermits")
+		job.Retention = math.MaxInt64
+		requirelock.ConfigError(t, errOf(job.RunKey(t.Context(), "key", fail)), "Retention")
+		job.Manager, job.Retention = n.start(redlock.Config{Margin: 2 * time.Second}).m, time.Second
+		requirelock.ConfigError(t, errOf(job.RunKey(t.Context(), "key", fail)), "Retention")
+		n.wantKeys("")
+	})
+}
+
+// Machines with and without AtLeastOnce share their marks.
+func TestAtLeastOnce_Rollout(t *testing.T) {
+	for _, first := range []bool{false, true} {
+		simulate(t, func(t *testing.T, n *network) {
+			job := repeatable(n.manager())
+			job.AtLeastOnce = first
+			wantStart(t, true)(job.Run(t.Context(), work(0)))
+			job.Manager, job.AtLeastOnce = n.manager(), !first
+			wantStart(t, false)(job.Run(t.Context(), fail))
+		})
+	}
+}
+
+// A manager remembers such a mark only if the job has a period, so messages do not displace the marks of other jobs.
+func TestAtLeastOnce_Memory(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		n.nodes = n.nodes[:1]
+		ctx, m := t.Context(), n.manager()
+		invoices := recipes.Job{Manager: m, Name: "invoices"}
+		wantStart(t, true)(invoices.RunKey(ctx, "january", work(0)))
+		wantStart(t, true)(repeatable(m).Run(ctx, work(0)))
+		for i := range 2000 {
+			message := recipes.Job{Manager: m, Name: fmt.Sprint("message", i), AtLeastOnce: true}
+			wantStart(t, true)(message.RunKey(ctx, "key", work(0)))
+			if i%100 == 0 {
+				wantStart(t, false)(message.RunKey(ctx, "key", fail))
+			}
+		}
+		n.restartEmpty()
+		wantStart(t, false)(invoices.RunKey(ctx, "january", fail))
+		wantStart(t, false)(repeatable(m).Run(ctx, fail))
+		require.Equal(t, "marks", len(n.nodes[0].Keys()), 2)
+	})
+}
