@@ -192,6 +192,9 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) (listi
 		}
 		reads.Go(func() error {
 			found := l.read(ctx, key)
+			if isClearedMark(key, found) {
+				return nil
+			}
 			locks[i] = l.describe(resource, found)
 			isMark[i] = holdsMark(key, found)
 			if queued[key] {

@@ -3,7 +3,10 @@
 // request that for a lock.
 package jobmark
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // Note is the owner note of the marks of package recipes.
 const Note = "mark"
@@ -12,7 +15,16 @@ const Note = "mark"
 // because the job's manager may have another key prefix than the caller's.
 func Is(key, token string) bool {
 	namedByRecipe := strings.Contains(key, ":run:") || strings.HasSuffix(key, ":period")
-	return namedByRecipe && strings.HasSuffix(token, " ("+Note+")") || IsGocron(key)
+	return namedByRecipe && strings.HasSuffix(token, " ("+Note+")") && !IsCleared(key, token) || IsGocron(key)
+}
+
+// Cleared returns the key which records that an operator has released the mark with the given key and token. No
+// manager writes that mark back.
+func Cleared(key, token string) string { return fmt.Sprintf("%s:cleared:%.16s", key, token) }
+
+// IsCleared reports whether a key that holds token is such a record.
+func IsCleared(key, token string) bool {
+	return token != "" && strings.HasSuffix(key, Cleared("", token))
 }
 
 // IsGocron reports whether key is a mark of package gocronredlock, whose token is caller-chosen.

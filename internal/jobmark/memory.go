@@ -74,6 +74,13 @@ func (m *Memory) Forget(resource string) {
 	maps.DeleteFunc(m.marks, func(_ Job, mark Mark) bool { return mark.Resource == resource })
 }
 
+// ForgetAll forgets the given marks, but not a later one of the same resource.
+func (m *Memory) ForgetAll(marks map[Mark]bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	maps.DeleteFunc(m.marks, func(_ Job, mark Mark) bool { return marks[mark] })
+}
+
 // Each calls f for each mark. Forget waits meanwhile, so a write that f sends precedes the removal of its mark.
 func (m *Memory) Each(f func(Mark)) {
 	m.mu.Lock()

@@ -74,6 +74,12 @@ func TestFormats(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "ran", ran, false)
 	})
+	t.Run("released mark", func(t *testing.T) {
+		set("gone:run:1:cleared:"+token[:16], token+" (mark)")
+		listing, err := m.ListAll(ctx, "gone:")
+		require.NoError(t, err)
+		require.Equal(t, "listed keys", len(listing.Locks)+len(listing.Marks), 0)
+	})
 	t.Run("b93848d readers", func(t *testing.T) {
 		set("{7}b", "\x1ereaders")
 		reader := redis.Z{Member: token, Score: float64(time.Now().Add(time.Hour).UnixMilli())}

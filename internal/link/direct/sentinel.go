@@ -89,7 +89,8 @@ func (nopHandler) Accept(*link.Server, link.Exec) error { return nil }
 func (nopHandler) Disconnected(*link.Server)            {}
 func (nopHandler) Up()                                  {}
 func (nopHandler) Down(error)                           {}
-func (nopHandler) NewMaster(bool)                       {}
+func (nopHandler) NewMaster(func(string) bool)          {}
+func (nopHandler) Resharded()                           {}
 func (nopHandler) Tick()                                {}
 func (nopHandler) BeforeWriteLocked()                   {}
 

@@ -1,0 +1,316 @@
+package redlock_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// markSuffix follows the name of a job in that of the mark which requireRun leaves.
+const markSuffix = ":run:key"
+
+// requireRun triggers a job, and requires that it runs if and only if want is set.
+func requireRun(t *testing.T, m *redlock.Manager, name string, want bool) {
+	t.Helper()
+	ran, err := recipes.Job{Manager: m, Name: name}.RunKey(t.Context(), "key", noWork)
+	require.NoError(t, err)
+	require.Equal(t, "ran "+name, ran, want)
+}
+
+// meetServer lets m find the server of resource, and write its marks there.
+func meetServer(t *testing.T, m *redlock.Manager, resource string) {
+	t.Helper()
+	require.NoError(t, m.Do(t.Context(), resource, noWork))
+	faketime.Advance(4 * time.Second)
+}
+
+// nameOn returns the name of a job whose key with the given suffix is on shard, and whose lock is not.
+func (c *clusterRig) nameOn(shard *fakeredis.Shard, suffix string) string {
+	for i := 0; ; i++ {
+		if name := fmt.Sprint("job", i); c.Owner(name+suffix) == shard && c.Owner(name) != shard {
+			return name
+		}
+	}
+}
+
+// keptData are the ways in which a new server has the data of the old one.
+var keptData = map[string]func(*fakeredis.Node){
+	"restart": (*fakeredis.Node).Start,
+	"failover": func(n *fakeredis.Node) {
+		n.Demote()
+		n.SetRole("master")
+		n.KillClients()
+	},
+}
+
+// A released mark is not written to a new server that has kept the data.
+func TestMarks_Released(t *testing.T) {
+	t.Parallel()
+	for name, replace := range keptData {
+		for _, nodes := range []int{1, 3} {
+			t.Run(fmt.Sprint(name, ", nodes=", nodes), func(t *testing.T) {
+				onBothTransportsWith(t, nodes, redlock.Config{KeyPrefix: "app:"}, func(t *testing.T, r *rig) {
+					requireRun(t, r.Manager, "job", true)
+					requireRun(t, r.Manager, "other", true)
+					require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+					each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", "app:other"+markSuffix) })
+					each(r.nodes, replace)
+					meetServer(t, r.Manager, "a")
+					requireRun(t, r.Manager, "job", true)
+					requireRun(t, r.Manager, "other", false)
+				})
+			})
+		}
+	}
+}
+
+// That also holds if the manager finds the new server only with the trigger that follows the release.
+func TestMarks_ReleasedAfterRestart(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		requireRun(t, r.Manager, "job", true)
+		r.nodes[0].Start()
+		faketime.Advance(20 * time.Second)
+		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+		requireRun(t, r.Manager, "job", true)
+	})
+}
+
+// A manager that has learned of a release does not write the mark to a later, empty server either. The mark of the
+// second run is written back.
+func TestMarks_SecondRun(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		requireRun(t, r.Manager, "job", true)
+		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+		for _, restart := range []func(){r.nodes[0].Start, r.nodes[0].StartEmpty} {
+			restart()
+			meetServer(t, r.Manager, "a")
+		}
+		requireRun(t, r.Manager, "job", true)
+
+		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+		requireRun(t, r.Manager, "job", true)
+		for _, restart := range []func(){r.nodes[0].Start, r.nodes[0].StartEmpty} {
+			restart()
+			meetServer(t, r.Manager, "a")
+			requireRun(t, r.Manager, "job", false)
+		}
+	})
+}
+
+// The record of a release has the mark's token and expiry, and is neither listed nor deleted. Other keys with such
+// a name are, and neither a lock nor a mark of gocron gets one.
+func TestMarks_Cleared(t *testing.T) {
+	t.Parallel()
+	onBothTransportsWith(t, 3, redlock.Config{KeyPrefix: "app:"}, func(t *testing.T, r *rig) {
+		ctx, node := t.Context(), r.nodes[0]
+		requireRun(t, r.Manager, "job", true)
+		_, err := recipes.Once{Manager: r.Manager, Name: "job", Period: time.Hour}.Do(ctx, noWork)
+		require.NoError(t, err)
+		faketime.Advance(time.Minute)
+		for _, mark := range []string{"job" + markSuffix, "job:period"} {
+			token, ttl := node.Get("app:"+mark), node.PTTL("app:"+mark)
+			require.NoError(t, r.ForceUnlock(ctx, mark))
+			cleared := "app:" + mark + ":cleared:" + token[:16]
+			r.requireKeys(cleared, 3)
+			require.Equal(t, "the token", node.Get(cleared), token)
+			require.Equal(t, "the TTL", node.PTTL(cleared), ttl)
+		}
+		for _, resource := range []string{"a:run:b", "gocron:started:job:a"} {
+			require.NoError(t, r.ForceUnlock(ctx, r.mustLock(r.Manager, resource).Resource()))
+		}
+		r.mustLock(r.Manager, "a:cleared:0123456789abcdef")
+		for _, list := range []func(context.Context, string) (redlock.Listing, error){r.List, r.ListAll} {
+			listing, err := list(ctx, "")
+			require.NoError(t, err)
+			require.Equal(t, "locks", len(listing.Locks), 1)
+			require.Equal(t, "marks and other strings", len(listing.Marks)+listing.Skipped, 0)
+		}
+		removed, err := r.ForceUnlockAll(ctx, "")
+		require.NoError(t, err)
+		require.Equal(t, "removed", removed, 1)
+		require.Equal(t, "keys", len(node.Keys()), 2)
+	})
+}
+
+// onCleared returns a function for OnCommand that applies an action to the commands for the record of a release.
+func onCleared(action fakeredis.Action) func(fakeredis.Command) fakeredis.Action {
+	return func(c fakeredis.Command) (a fakeredis.Action) {
+		if strings.Contains(strings.Join(c.Args, " "), ":cleared:") {
+			return action
+		}
+		return a
+	}
+}
+
+var clearedFaults = map[string]fakeredis.Action{"refused": {Reply: "-OOM no memory\r\n"}, "silent": {Drop: true}}
+
+// A mark is released in time although its record cannot be written, and is written back in time although its record
+// cannot be read.
+func TestMarks_ClearedUnavailable(t *testing.T) {
+	t.Parallel()
+	for name, fault := range clearedFaults {
+		t.Run(name, func(t *testing.T) {
+			onClusters(t, func(t *testing.T, c *clusterRig) {
+				m := c.connected()
+				var job string // whose record is on another shard than its mark
+				for i := 0; job == ""; i++ {
+					name := fmt.Sprint("job", i)
+					requireRun(t, m, name, true)
+					if token := c.home.Master().Get(name + markSuffix); token != "" &&
+						c.Owner(name+markSuffix+":cleared:"+token[:16]) == c.other {
+						job = name
+					}
+				}
+				faketime.Advance(time.Second)
+				c.other.Master().OnCommand(onCleared(fault))
+				defer c.other.Master().OnCommand(nil)
+				masterLosses["promotion"](c.home)
+				c.timeLock(m, slotTag)
+				require.Equal(t, "the mark is back", c.home.Master().Exists(job+markSuffix), true)
+
+				require.NoError(t, m.ForceUnlock(withTimeout(t, time.Second/2), job+markSuffix))
+				require.Equal(t, "the mark is left", c.home.Master().Exists(job+markSuffix), false)
+			})
+		})
+	}
+}
+
+// A new shard does not bring a released mark back, whether it gets that mark's slot or another. A resharding to an
+// old master writes no mark at all.
+func TestMarks_Resharding(t *testing.T) {
+	t.Parallel()
+	for _, young := range []bool{false, true} {
+		for _, moved := range []string{slotTag, otherTag} {
+			t.Run(fmt.Sprint("young=", young, ", moved=", moved), func(t *testing.T) {
+				onClusters(t, func(t *testing.T, c *clusterRig) {
+					const job = slotTag + "job"
+					m := c.connected()
+					requireRun(t, m, job, true)
+					c.mustLock(m, moved+"held", redlock.WithAutoRenew())
+					target := c.Shards()[1]
+					if young {
+						require.NoError(t, c.newManager().ForceUnlock(t.Context(), job+markSuffix))
+						target = c.addShard()
+						target.Master().StartEmpty()
+					} else {
+						c.home.Master().Do("DEL", job+markSuffix)
+					}
+					c.Migrate(moved, target).Finish()
+					meetServer(t, m, moved)
+					requireRun(t, m, job, true)
+				})
+			})
+		}
+	}
+}
+
+// The failover of one shard does not bring back the mark that a Once has withdrawn from another.
+func TestMarks_OtherShard(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		name := c.nameOn(c.home, ":period")
+		first := recipes.Once{Manager: c.connected(), Name: name, Period: time.Hour}
+		second := first
+		second.Manager = c.connected()
+		faketime.Advance(time.Minute)
+		c.Owner(name).Failover()
+		gaveUp := make(chan error)
+		go func() {
+			_, err := first.Do(withTimeout(t, time.Second), noWork)
+			gaveUp <- err
+		}()
+		faketime.Advance(time.Second / 2)
+		ran, err := second.Do(t.Context(), noWork)
+		require.NoError(t, err)
+		require.Equal(t, "ran during the wait", ran, false)
+		require.ErrorContains(t, <-gaveUp, graceCause)
+		meetServer(t, second.Manager, name)
+		ran, err = second.Do(t.Context(), noWork)
+		require.NoError(t, err)
+		require.Equal(t, "ran", ran, true)
+	})
+}
+
+// A new master gets its marks even if the only call that has met it was redirected, and did not wait.
+func TestMarks_MetByRedirect(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m := c.connected()
+		requireRun(t, m, slotTag+"job", true)
+		faketime.Advance(time.Minute)
+		masterLosses["promotion"](c.home)
+		require.ErrorIs(t, m.Do(withTimeout(t, time.Second), slotTag, noWork), redlock.ErrNoQuorum)
+		require.Equal(t, "the mark is back", c.home.Master().Exists(slotTag+"job"+markSuffix), true)
+	})
+}
+
+// A new server that stalls at any point gets each mark once.
+func TestMarks_Stall(t *testing.T) {
+	t.Parallel()
+	const jobs, stall = 1024, 800 * time.Millisecond
+	isWrite := func(c fakeredis.Command) bool {
+		return slices.ContainsFunc(c.Args, func(arg string) bool { return strings.HasSuffix(arg, " (mark)") })
+	}
+	for name, stallsAt := range map[string]func(fakeredis.Command) bool{
+		"first command": func(c fakeredis.Command) bool { return strings.Contains(fmt.Sprint(c.Args), markSuffix) },
+		"first write":   isWrite,
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+				for i := range jobs {
+					requireRun(t, r.Manager, fmt.Sprint(i), true)
+				}
+				var stalled atomic.Bool
+				var writes atomic.Int64
+				r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+					if stallsAt(c) && !stalled.Swap(true) {
+						r.nodes[0].Stall(true)
+						time.AfterFunc(stall, func() { r.nodes[0].Stall(false) })
+					}
+					if isWrite(c) {
+						writes.Add(1)
+					}
+					return a
+				})
+				r.nodes[0].StartEmpty()
+				meetServer(t, r.Manager, "a")
+				require.Equal(t, "stalled", stalled.Load(), true)
+				require.Equal(t, "marks", len(r.nodes[0].Keys()), jobs)
+				require.Equal(t, "writes", writes.Load(), jobs)
+			})
+		})
+	}
+}
+
+// The log has one line for each server that has lacked marks.
+func TestMarks_Log(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+		var log bytes.Buffer
+		m := r.newManager(r.config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		for _, job := range []string{"a", "b", "c", "d", "e"} {
+			requireRun(t, m, job, true)
+		}
+		r.nodes[0].StartEmpty()
+		r.nodes[1].Start()
+		meetServer(t, m, "a")
+		require.NoError(t, m.Close(t.Context()))
+		require.Equal(t, "lines in "+log.String(), strings.Count(log.String(), "lacked the marks"), 1)
+		const want = `lacked the marks of jobs" node=10.0.0.1:6379 count=5 marks="[a:run:key b:run:key c:run:key]"`
+		require.Equal(t, want+" is in "+log.String(), strings.Contains(log.String(), want), true)
+	})
+}
