@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/redlock-go/redlock/internal/settings"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -29,6 +30,7 @@ type network struct {
 	net       *fakeredis.Net
 	nodes     []*fakeredis.Node
 	onClients bool // processes reach the nodes through go-redis clients
+	hasClient bool // newClient has been called
 }
 
 func simulate(t *testing.T, test func(*testing.T, *network)) {
@@ -39,8 +41,18 @@ func simulate(t *testing.T, test func(*testing.T, *network)) {
 			node.SetDelay(roundTrip/2, roundTrip/2)
 			n.nodes = append(n.nodes, node)
 		}
+		t.Cleanup(n.awaitClients) // after the test's managers and clients are closed
 		test(t, n)
 	})
+}
+
+// awaitClients lets the requests end that are still blocked in a client. Manager.Close does not wait for them, and a
+// client that is closed does not interrupt a connection that it is still setting up. Time stops when the test has
+// ended, so the bubble would report such a request as a deadlock. One that outlasts its timeout still is reported.
+func (n *network) awaitClients() {
+	if n.hasClient {
+		faketime.Sleep(settings.DefaultConnectTimeout)
+	}
 }
 
 // simulateEach runs a subtest on a new network for each case.
@@ -75,6 +87,7 @@ func (n *network) start(cfg redlock.Config, opts ...redlock.Option) process {
 
 // newClient returns a go-redis client on host, which is closed when the test ends.
 func (n *network) newClient(host *fakeredis.Host, node *fakeredis.Node) *redis.Client {
+	n.hasClient = true
 	client := redis.NewClient(&redis.Options{
 		Addr: node.Address(), Dialer: host.DialContext, Protocol: 2, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
