@@ -145,7 +145,7 @@ func (s *service) serve(ctx context.Context, listener net.Listener) error {
 	return errors.Join(err, s.shutDown(server, jobDone))
 }
 
-// shutDown waits for the requests and the canceled job, and then closes the manager.
+// shutDown waits for the requests and the job, and then closes the manager.
 // If they outlast maxShutdown, it leaves their locks to expire.
 func (s *service) shutDown(server *http.Server, jobDone <-chan struct{}) error {
 	grace, cancel := context.WithTimeout(context.Background(), maxShutdown)

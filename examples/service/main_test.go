@@ -78,6 +78,63 @@ func TestServe_Shutdown(t *testing.T) {
 	}
 }
 
+// An obedientLedger calls beforeSend before it sends the reminders, which fails with its error.
+type obedientLedger struct {
+	*memoryLedger
+	beforeSend func(context.Context) error
+}
+
+func (l obedientLedger) SendReminders(ctx context.Context) error {
+	if err := l.beforeSend(ctx); err != nil {
+		return err
+	}
+	return l.memoryLedger.SendReminders(ctx)
+}
+
+// A run that obeys its context finishes in a shutdown. Only its timeout or the loss of its lock cancels it,
+// and early enough for the shutdown to succeed.
+func TestServe_ShutdownDuringRun(t *testing.T) {
+	for name, tc := range map[string]struct {
+		takes, within time.Duration
+		losesLock     bool
+		wantSent      int
+	}{
+		"the run finishes": {takes: 14 * time.Second, within: 15 * time.Second, wantSent: 1},
+		"the run hangs":    {takes: time.Hour, within: 16 * time.Second},
+		"the lock is lost": {takes: 14 * time.Second, within: 11 * time.Second, losesLock: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q := redlocktest.New(t, 3)
+				started := make(chan struct{})
+				ledger := obedientLedger{newMemoryLedger(), func(ctx context.Context) error {
+					close(started)
+					return sleep(tc.takes)(ctx)
+				}}
+				s := newInstance(t, q, ledger)
+				listener := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+				ctx, shutDown := context.WithCancel(t.Context())
+				served := make(chan error)
+				go func() { served <- s.serve(ctx, listener) }()
+				<-started
+				synctest.Wait() // until every node has the lock
+
+				start := time.Now()
+				shutDown()
+				if tc.losesLock {
+					q.Advance(time.Minute)
+				}
+				if err := <-served; err != nil || time.Since(start) > tc.within {
+					t.Errorf("serve = %v after %v, want nil within %v", err, time.Since(start), tc.within)
+				}
+				if ledger.reminders != tc.wantSent {
+					t.Errorf("the reminders were sent %d times, want %d", ledger.reminders, tc.wantSent)
+				}
+			})
+		})
+	}
+}
+
 // A pipeListener accepts connections in memory, because a real socket would stop the fake time.
 type pipeListener struct {
 	conns  chan net.Conn

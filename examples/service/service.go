@@ -136,9 +136,10 @@ func (s *service) sendReminders(ctx context.Context) {
 	ticker := time.NewTicker(job.Period / 4) // more often than the period, so that none is missed
 	defer ticker.Stop()
 	for {
-		ran, err := job.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
+		ran, err := job.Run(ctx, func(ctx context.Context, lock *redlock.Lock) error {
+			ctx = lock.Context(context.WithoutCancel(ctx)) // a shutdown lets the run finish
 			// The lock is renewed even if the run hangs, which would stop the job on all instances.
-			ctx, cancel := context.WithTimeout(ctx, job.Period/2)
+			ctx, cancel := context.WithTimeout(ctx, 15*time.Second) // below maxShutdown
 			defer cancel()
 			return s.ledger.SendReminders(ctx)
 		})
