@@ -23,12 +23,14 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if spec := os.Getenv(processEnv); spec != "" {
-		if err := runProcess(spec); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
+	for name, runChild := range map[string]func(string) error{processEnv: runProcess, workerEnv: runWorker} {
+		if spec := os.Getenv(name); spec != "" {
+			if err := runChild(spec); err != nil {
+				fmt.Fprintln(os.Stderr, err)
+				os.Exit(1)
+			}
+			return
 		}
-		return
 	}
 	os.Exit(run(m))
 }
