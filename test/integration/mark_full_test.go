@@ -60,6 +60,56 @@ func TestMark_Restart(t *testing.T) {
 	}
 }
 
+// A mark that another manager has released stays released through a restart that keeps the data, and through a
+// failover, so the next trigger runs. The default timeouts must suffice, so the test runs alone.
+func TestMark_Released(t *testing.T) {
+	for _, event := range []string{"restart", "failover"} {
+		for _, byClient := range []bool{false, true} {
+			t.Run(fmt.Sprint(event, ", client=", byClient), func(t *testing.T) {
+				t.Parallel()
+				s := &site{t: t, byClient: byClient}
+				var before, after *servers.Server
+				if event == "restart" {
+					s.servers = servers.StartN(t, servers.Default, 1, servers.Options{Durable: true})
+					before, after = s.servers[0], s.servers[0]
+				} else {
+					s.sentinels = servers.StartSentinels(t, servers.Default, servers.SentinelOptions{})
+					before, after = s.group().Servers[0], s.group().Servers[1]
+				}
+				// One manager sets the mark, and the other finds it. Each also has a witness: a mark that is
+				// deleted without a release, and whose return shows that this manager has written its marks back.
+				managers := map[string]*redlock.Manager{"setter": s.manager(), "finder": s.manager()}
+				triggerJob(t, managers["setter"], "released", true)
+				triggerJob(t, managers["finder"], "released", false)
+				for witness, m := range managers {
+					triggerJob(t, m, witness, true)
+					require.NoError(t, before.Client.Del(t.Context(), witness+":run:key").Err())
+				}
+				operator := s.manager()
+				require.NoError(t, retryNoQuorum(t, func(ctx context.Context) error {
+					return operator.ForceUnlock(ctx, "released:run:key")
+				}))
+				require.NoError(t, before.Client.Set(t.Context(), "replicated", "yes", 0).Err())
+				require.Eventually(t, func() error { return after.Client.Get(t.Context(), "replicated").Err() })
+
+				if event == "restart" {
+					before.Restart(t)
+				} else {
+					s.group().Failover(t)
+				}
+				for witness, m := range managers {
+					require.Eventually(t, func() error { // on a client, a call finds the new server
+						_ = cycle(t.Context(), m, "a call")
+						return after.Client.Get(t.Context(), witness+":run:key").Err()
+					})
+				}
+				triggerJob(t, managers["setter"], "released", true)
+				triggerJob(t, managers["finder"], "released", false)
+			})
+		}
+	}
+}
+
 // triggerJob requires that a trigger succeeds, and runs the job if and only if want is set.
 func triggerJob(t *testing.T, m *redlock.Manager, name string, want bool) {
 	t.Helper()
