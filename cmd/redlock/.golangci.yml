@@ -19,6 +19,7 @@ linters:
           list-mode: lax
           allow:
             - github.com/redlock-go/redlock/internal/failure
+            - github.com/redlock-go/redlock/internal/jobmark
           deny:
             - pkg: github.com/redlock-go/redlock/internal
               desc: the command uses only the public API

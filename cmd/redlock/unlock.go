@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/redlock-go/redlock/internal/jobmark"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -42,7 +43,7 @@ func newUnlockCommand(source *configSource) *cobra.Command {
 					"pass the service's --key-prefix, or if you are sure that it is a lock, the --token that inspect shows", args[0]))
 			}
 			if !*yes {
-				if err := confirm(cmd.Context(), m, state); err != nil {
+				if err := confirm(cmd.Context(), m, state, cfg.KeyPrefix); err != nil {
 					return err
 				}
 			}
@@ -66,14 +67,17 @@ func hasKey(state redlock.State) bool {
 }
 
 // confirm returns nil if the user agrees to release the lock and its holder has not changed meanwhile.
-func confirm(ctx context.Context, m *redlock.Manager, state redlock.State) error {
+func confirm(ctx context.Context, m *redlock.Manager, state redlock.State, keyPrefix string) error {
 	table := tabwriter.NewWriter(os.Stderr, 0, 0, 2, ' ', 0)
 	newLockView(state).writeText(table)
 	_ = table.Flush()
 	warnOfCollision(state)
 	question := "A live holder keeps working until its next renewal. Release the lock?"
+	isMark := func(n redlock.NodeState) bool { return jobmark.Is(keyPrefix+state.Resource, n.Token) }
 	if state.Shared {
 		question = "This ends all readers. " + question
+	} else if slices.ContainsFunc(state.Nodes, isMark) {
+		question = "This is the mark of a scheduled run. May that run start again?"
 	}
 	if err := ask(question, "not released"); err != nil {
 		return err

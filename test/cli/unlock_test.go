@@ -37,6 +37,27 @@ func TestUnlock_Confirmation(t *testing.T) {
 	b.requireKeys(0)
 }
 
+// For a mark, unlock asks whether the run may start again. A lock with a similar name gets the usual warning.
+func TestUnlock_MarkQuestion(t *testing.T) {
+	b := newBed(t, 1)
+	const run = "redlock run --key-prefix app: --id 1 --skip-exit-code 9 job -- true"
+	answer := func(name, question, text string, status int) {
+		p := b.startOnTerminal("redlock unlock --key-prefix app: " + name)
+		p.expect(question)
+		p.send(text)
+		warned := strings.Contains(p.wait(status), "live holder")
+		require.Equal(t, "a warning of a live holder for "+name, warned, name == "job:run:2")
+	}
+	b.run(run, 0)
+	answer("job:run:1", "May that run start again? [y/N]", "\n", 1)
+	b.run(run, 9)
+	answer("job:run:1", "May that run start again? [y/N]", "y\n", 0)
+	b.run(run, 0)
+
+	b.start(`redlock run --key-prefix app: --ttl 1h job:run:2 -- sh -c 'echo ready; read line'`).expect("ready")
+	answer("job:run:2", "Release the lock? [y/N]", "\n", 1)
+}
+
 // Without a key prefix, --yes spares a value that may be the application's data, unless --token identifies it.
 func TestUnlock_ApplicationData(t *testing.T) {
 	b := newBed(t, 1)
@@ -121,4 +142,23 @@ func TestUnlock_TokenOnMinority(t *testing.T) {
 	set(1, "another token")
 	b.run(unlock+shown, 1, "no holder has a majority")
 	b.requireKeys(2)
+}
+
+// Unlock leaves a key that keeps managers from writing a released mark back. No form of list shows that key.
+func TestUnlock_ClearedMark(t *testing.T) {
+	b := newBed(t, 1)
+	client := b.servers[0].Client
+	b.run("redlock run --id 1 job -- true", 0)
+	b.run("redlock list --marks", 0, "job:run:1")
+	token, err := client.Get(t.Context(), "job:run:1").Result()
+	require.NoError(t, err)
+	b.run("redlock unlock --yes job:run:1", 0, "released")
+	cleared := "job:run:1:cleared:" + token[:16]
+	require.Equal(t, "the value of "+cleared, client.Get(t.Context(), cleared).Val(), token)
+	require.Equal(t, cleared+" expires", client.PTTL(t.Context(), cleared).Val() > 0, true)
+	for _, flags := range []string{"", "--marks", "--all", "--all --marks"} {
+		if text := b.run("redlock list "+flags, 0, "NAME"); strings.Count(text, "\n") != 1 {
+			t.Errorf("redlock list %s prints more than its heading:\n%s", flags, text)
+		}
+	}
 }
