@@ -258,6 +258,24 @@ func TestMarks_MetByRedirect(t *testing.T) {
 	})
 }
 
+// A promoted master gets its marks even while the slot map cannot be reloaded.
+func TestMarks_StaleSlotMap(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m := c.connected()
+		requireRun(t, m, slotTag+"job", true)
+		faketime.Advance(time.Minute)
+		for _, shard := range c.Shards() {
+			for _, n := range []*fakeredis.Node{shard.Master(), shard.Replica()} {
+				n.OnCommand(when("CLUSTER", fakeredis.Action{Reply: "-ERR try again\r\n"}))
+				time.AfterFunc(4*time.Second, func() { n.OnCommand(nil) })
+			}
+		}
+		masterLosses["promotion"](c.home)
+		requireRun(t, m, slotTag+"job", false)
+	})
+}
+
 // A new server that stalls at any point gets each mark once.
 func TestMarks_Stall(t *testing.T) {
 	t.Parallel()

@@ -46,6 +46,9 @@ func (r *Reply) HasRunID() bool { return runID(r) != "" }
 
 func promotion(r *Reply) string { return strings.TrimLeft(r.infoField("master_replid2"), "0") }
 
+// IsFromPromoted reports whether r is the reply to INFO of a server that has been promoted.
+func (r *Reply) IsFromPromoted() bool { return promotion(r) != "" }
+
 // role returns the role in a reply to HELLO or INFO, or "".
 func role(r *Reply) string {
 	role := cmp.Or(string(r.Field("role").Text), r.infoField("role"))
