@@ -5,6 +5,7 @@ package cli_test
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -61,6 +62,28 @@ func TestManual_Crontab(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The manual's line with --at-least-once repeats a script until it has succeeded.
+func TestManual_CrontabAtLeastOnce(t *testing.T) {
+	if exec.CommandContext(t.Context(), "timeout", "-v", "1m", "true").Run() != nil {
+		t.Skip("this test needs the timeout of GNU coreutils")
+	}
+	page, err := os.ReadFile("../../docs/jobs.md")
+	require.NoError(t, err)
+	match := regexp.MustCompile(`(?m)^\*/10 4-23 \* \* \* (.*)$`).FindSubmatch(page)
+	require.Equal(t, "docs/jobs.md has the line", match != nil, true)
+	b := newBed(t, 1)
+	b.write("redlock.yaml", fmt.Sprintf("nodes: %q\n", b.nodes))
+	b.write("date", "#!/bin/sh\necho 2026-01-31") // the real one can change during the test
+	b.write("line", "PATH=$PWD:$PATH\n"+
+		strings.NewReplacer("/usr/local/bin/", "", "/etc/", "", "/opt/", "./").Replace(string(match[1])))
+	b.write("backup.sh", "#!/bin/sh\nexit 3")
+	b.run("sh line", 3)
+	b.write("backup.sh", "#!/bin/sh\necho saved")
+	for _, want := range []string{"saved\n", ""} {
+		require.Equal(t, "the output", b.run("sh line", 0), want)
+	}
 }
 
 // A cronResult is what a crontab line has printed on one machine, and what it has left in db.sql.
