@@ -11,6 +11,7 @@
 //
 // Like [redlock.Manager.Do], the recipes do not call their function under a lock that is known to have
 // ended. [redlock.WithPermits] gives an election several leaders, and lets the runs of a job overlap.
+// [Job.AtLeastOnce] rejects it.
 //
 // As with a [redlock.Manager], a call no longer uses its strings or its context once it has returned. The
 // exceptions are [Group.Context] and [Election.Observe], and the constructors keep their arguments as they are.

@@ -18,6 +18,8 @@ import (
 // thirds of the period after its call. No clocks are compared. Every period runs exactly once as long as its
 // triggers are less than a third of the period apart. Of more frequent triggers, at most one in two thirds of
 // the period runs the job. "Marks" in docs/jobs.md says what happens if the nodes lose their data.
+//
+// To switch to a Job, change all machines between two runs, because neither sees the other's marks.
 type Once struct {
 	Manager *redlock.Manager
 	Name    string // the resource that is locked while the job runs
@@ -41,6 +43,7 @@ type Once struct {
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
+// A manager that has found the mark before its removal writes it back if that server is replaced in the same period.
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced. If the key holds
 // other data, Do leaves it alone and returns a *[redlock.ConfigError].

@@ -36,7 +36,7 @@ type trigger struct {
 	ran, ranElsewhere bool // ran means that fn was called
 }
 
-// fire makes attempts until the run has started, here or elsewhere, or the wait is over.
+// fire makes attempts until the run has started here or has a mark, or the wait is over.
 func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 	start := time.Now()
 	err := t.checkMark(ctx)
@@ -69,7 +69,7 @@ func (t *trigger) mayRetry(ctx context.Context, err error) bool {
 	return !marked && ctx.Err() == nil && (failure.IsContended(err) || failure.IsOutage(err))
 }
 
-// await waits for the run lock, but only for as long as the run has not started elsewhere.
+// await waits for the run lock, but only for as long as the run has no mark.
 func (t *trigger) await(ctx context.Context, wait time.Duration) error {
 	if t.marker.inDoubt {
 		return t.lock.do(ctx, wait, t.runOnce)

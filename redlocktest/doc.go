@@ -32,7 +32,7 @@
 // [redlock.WithToken], by up to NodeTimeout. That is 5 seconds for [Quorum.Manager].
 //
 // The nodes have no grace period, so no call waits for a new or restarted one, and a holder finds a loss only when
-// it next contacts them.
+// it next contacts them. A restarted node gets no marks of jobs back either.
 //
 // # Time
 //

@@ -102,9 +102,6 @@ func (q *Quorum) StopNode(i int) {
 
 // StartNode restarts node i at the same address with no data. Managers use the
 // node again within a second. It has no effect on a running or paused node.
-//
-// Managers do not take it for a new server, so it has no grace period, and gets
-// no marks of jobs back.
 func (q *Quorum) StartNode(i int) {
 	n := q.nodes[i]
 	n.mu.Lock()
