@@ -14,7 +14,7 @@ require (
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/ncruces/go-sqlite3 v0.38.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redlock-go/redlock v0.0.0-20270108015722-4ba67a88c359
+	github.com/redlock-go/redlock v0.0.0-20270108115754-d26ed4ae1838
 )
 
 require (
