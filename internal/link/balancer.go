@@ -27,7 +27,7 @@ func MasterID(replies []Reply, err error) string {
 	if err != nil || replies[1].IsFromReplica() {
 		return ""
 	}
-	return runID(&replies[0])
+	return replies[0].Info().RunID()
 }
 
 // Witnesses are other connections to an address. Each sends the [MasterID] of the server that it reaches,

@@ -1,27 +1,22 @@
-package link
+package grace
 
-import (
-	"bytes"
-	"time"
+import "time"
 
-	"github.com/redlock-go/redlock/internal/grace"
-)
-
-// Masters is what a manager knows about the masters of a cluster, each of which has its own grace period. The node's
-// mutex guards it.
+// Masters is what a manager knows about the masters of a cluster, each of which has its own grace period. It is not
+// safe for concurrent use.
 type Masters struct {
 	since     time.Time          // when the first slot map was read
 	unmet     map[string]string  // a key for each address in that map that has not replied to a check yet
 	sampled   bool               // TakeSamples has returned those
 	answered  map[string]bool    // the addresses that have replied to a check
 	known     map[string]*master // by run_id
-	latest    grace.Period       // outlasts the periods of all
+	latest    Period             // outlasts the periods of all
 	refusedAt time.Time          // when the check was last refused
 }
 
 type master struct {
 	Identity
-	period        grace.Period
+	period        Period
 	met, admitted bool
 }
 
@@ -53,26 +48,17 @@ func (m *Masters) Refused() bool {
 	return !m.refusedAt.IsZero() && time.Since(m.refusedAt) < retryRefusal
 }
 
-// NoteRefusal reports and records whether the service or the ACL refuses the check, given the reply to one for an
-// acquire that the server has executed. The refusals of services have no common text, so any lasting error counts.
-func (m *Masters) NoteRefusal(r *Reply) bool {
-	deniesKey := r.HasCode("NOPERM") && bytes.Contains(r.Text, []byte(" to access ")) // a key, and not a command
-	transient := r.NeedsReconnect() || r.HasCode("ASK", "TRYAGAIN", "BUSY", "WRONGPASS", "max number of clients")
-	if r.HasRunID() || transient || deniesKey {
-		return false
-	}
-	m.refusedAt = time.Now()
-	return true
-}
+// NoteRefusal records that the service or the ACL has refused a check.
+func (m *Masters) NoteRefusal() { m.refusedAt = time.Now() }
 
-// Meet returns the grace period of the master that has sent r, and reports whether that master is met for the first
+// Meet returns the grace period of the master that has sent info, and reports whether that master is met for the first
 // time and may lack keys. asked is the address to which the check was sent, and direct is whether the reply has come
 // from there.
 //
 // The masters of the first slot map may have been promoted long ago. Any other master may lack keys if it has been
 // promoted, has started since, or has taken over the address of another. The target of a resharding has them all.
-func (m *Masters) Meet(r *Reply, asked string, direct bool) (period *grace.Period, replaces bool) {
-	met, original := m.lookUp(r), direct && m.unmet[asked] != "" && time.Since(m.since) < sampleTime
+func (m *Masters) Meet(info Info, asked string, direct bool) (period *Period, replaces bool) {
+	met, original := m.lookUp(info), direct && m.unmet[asked] != "" && time.Since(m.since) < sampleTime
 	tookOver := direct && m.answered[asked]
 	if direct {
 		delete(m.unmet, asked)
@@ -82,19 +68,19 @@ func (m *Masters) Meet(r *Reply, asked string, direct bool) (period *grace.Perio
 		return &met.period, false
 	}
 	met.met = true
-	startedSince, promotedSince := whenUptimeReaches(1, r).After(m.since), met.Promotion != "" && !original
+	startedSince, promotedSince := info.whenUptimeReaches(1).After(m.since), met.Promotion != "" && !original
 	replaces = startedSince || promotedSince || tookOver
 	if !met.admitted {
-		met.period.Begin(whenUptimeReaches(minClusterUptime, r), replaces)
+		met.period.begin(info.whenUptimeReaches(minClusterUptime), replaces)
 	}
 	if met.period.Active() {
-		m.latest.Begin(time.Now().Add(minClusterUptime*time.Second), false)
+		m.latest.begin(time.Now().Add(minClusterUptime*time.Second), false)
 	}
 	return &met.period, replaces
 }
 
 // Admit ends the period of the master that has sent a reply to INFO.
-func (m *Masters) Admit(info *Reply) {
+func (m *Masters) Admit(info Info) {
 	admitted := m.lookUp(info)
 	admitted.admitted = true
 	admitted.period.End()
@@ -103,12 +89,12 @@ func (m *Masters) Admit(info *Reply) {
 // MayWait reports whether any master may be in its grace period. It saves the search for the master of a key.
 func (m *Masters) MayWait() bool { return m.latest.Active() }
 
-func (m *Masters) lookUp(r *Reply) *master {
+func (m *Masters) lookUp(info Info) *master {
 	if m.known == nil {
 		m.known = make(map[string]*master)
 	}
-	id := Identity{RunID: runID(r), Promotion: promotion(r)}
-	if known := m.known[id.RunID]; known == nil || id.Differs(known.Identity) {
+	id := Identity{RunID: info.RunID(), Promotion: info.Promotion()}
+	if known := m.known[id.RunID]; known == nil || id.differs(known.Identity) {
 		m.known[id.RunID] = &master{Identity: id}
 	}
 	return m.known[id.RunID]

@@ -1,6 +1,3 @@
-// Package grace decides when a node is in its grace period. A server that has just started, or that replaces another,
-// may lack the keys of valid locks. It is sent no acquire for a moment, in which their holders learn of the loss.
-// The package does no I/O.
 package grace
 
 import (
@@ -22,8 +19,8 @@ type Period struct {
 	reported bool
 }
 
-// Begin starts the period of a server that is young until the given time, or replaces another.
-func (p *Period) Begin(youngUntil time.Time, replaces bool) {
+// begin starts the period of a server that is young until the given time, or replaces another.
+func (p *Period) begin(youngUntil time.Time, replaces bool) {
 	*p = Period{end: youngUntil}
 	if least := time.Now().Add(afterReplacement); replaces && p.end.Before(least) {
 		p.end = least
