@@ -65,13 +65,13 @@ func (rec *Record) NoteTTL(ttl time.Duration) { rec.longestTTL.Store(int64(max(r
 
 func (rec *Record) longest() time.Duration { return time.Duration(rec.longestTTL.Load()) }
 
-// expiryGrace allows for a slow clock and for commands that were delayed on their way.
-const expiryGrace = time.Second
+// expirySlack allows for a slow clock and for commands that were delayed on their way.
+const expirySlack = time.Second
 
 // End records that nothing will prolong the key any more. Nodes stop tracking it when it has expired.
 func (rec *Record) End() {
 	if !rec.NoExpiry {
-		rec.expiresAt.Store(time.Now().Add(rec.longest() + expiryGrace).Unix())
+		rec.expiresAt.Store(time.Now().Add(rec.longest() + expirySlack).Unix())
 	}
 }
 

@@ -28,8 +28,8 @@ const (
 	minSentinelDelay = 100 * time.Millisecond // between two of these calls
 )
 
-// A masterCheck keeps a failover client's view of its master current.
-type masterCheck struct {
+// A masterLookup keeps a failover client's view of its master current.
+type masterLookup struct {
 	failed atomic.Bool // a call has failed since the last query began
 
 	mu        sync.Mutex // guards the fields below
@@ -39,31 +39,31 @@ type masterCheck struct {
 	took      time.Duration // the last query
 }
 
-// masterCheckFor returns nil unless the client has its own source for the master's address.
-func masterCheckFor(r *route) *masterCheck {
+// masterLookupFor returns nil unless the client has its own source for the master's address.
+func masterLookupFor(r *route) *masterLookup {
 	switch {
 	case r.single != nil && isFailoverClient(r.single):
-		return &sharedBy(r.single).masterCheck
+		return &sharedBy(r.single).masterLookup
 	case r.cluster != nil && r.cluster.Options().ClusterSlots != nil: // as a FailoverClusterClient has
-		return &sharedBy(r.cluster).masterCheck
+		return &sharedBy(r.cluster).masterLookup
 	}
 	return nil
 }
 
-// checkMaster returns when the client's view of its master is recent. Sentinels that are down do not
+// lookUpMaster returns when the client's view of its master is recent. Sentinels that are down do not
 // stop the master, so it waits only briefly.
-func (t *Transport) checkMaster(ctx context.Context) {
-	if t.masterCheck == nil {
+func (t *Transport) lookUpMaster(ctx context.Context) {
+	if t.masterLookup == nil {
 		return
 	}
-	running, staleAt := t.masterCheck.start(t)
+	running, staleAt := t.masterLookup.start(t)
 	if wait := t.cfg.LookupWait - time.Since(staleAt); running != nil && wait > 0 {
 		link.Sleep(ctx, wait, running)
 	}
 }
 
 // start has t run a query if one is due. It returns the query that is running, and staleAt.
-func (c *masterCheck) start(t *Transport) (running <-chan struct{}, staleAt time.Time) {
+func (c *masterLookup) start(t *Transport) (running <-chan struct{}, staleAt time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if age := time.Since(c.startedAt); c.running == nil && age >= sentinelInterval && t.ctx.Err() == nil {
@@ -80,7 +80,7 @@ func (c *masterCheck) start(t *Transport) (running <-chan struct{}, staleAt time
 }
 
 // run runs a query.
-func (c *masterCheck) run(t *Transport, delay time.Duration) {
+func (c *masterLookup) run(t *Transport, delay time.Duration) {
 	took, err := c.query(t, delay)
 	if r := t.route.Load(); err == nil && r.cluster != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), t.cfg.ConnectTimeout)
@@ -99,7 +99,7 @@ func (c *masterCheck) run(t *Transport, delay time.Duration) {
 //
 // Only the first call is patient, because go-redis holds a lock during its last retries, which the
 // application's dials and Close need too.
-func (c *masterCheck) query(t *Transport, delay time.Duration) (took time.Duration, err error) {
+func (c *masterLookup) query(t *Transport, delay time.Duration) (took time.Duration, err error) {
 	type result struct {
 		took time.Duration
 		err  error
@@ -126,7 +126,7 @@ func (c *masterCheck) query(t *Transport, delay time.Duration) (took time.Durati
 
 // call makes the client look up its master. Nothing cancels it: other transports rely on it, and go-redis
 // answers a cancellation by disconnecting from its Sentinel.
-func (c *masterCheck) call(r *route, timeout time.Duration) (err error) {
+func (c *masterLookup) call(r *route, timeout time.Duration) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	if r.cluster != nil {
@@ -142,7 +142,7 @@ func (c *masterCheck) call(r *route, timeout time.Duration) (err error) {
 
 // repeatFailed starts a query if a call has failed. That may have cost the client its subscription
 // to the Sentinel, which only a query that succeeds restores. c may be nil.
-func (c *masterCheck) repeatFailed(t *Transport) {
+func (c *masterLookup) repeatFailed(t *Transport) {
 	if c != nil && c.failed.Load() {
 		c.start(t)
 	}

@@ -12,8 +12,8 @@ import (
 // shared is what all transports on one client have in common, because some programs create a manager for
 // each request. It must not refer to the client.
 type shared struct {
-	masterCheck masterCheck
-	verified    atomic.Value // a string: the last [link.BalancerCheck.Verified]
+	masterLookup masterLookup
+	verified     atomic.Value // a string: the last [link.BalancerCheck.Verified]
 }
 
 var sharedByClient sync.Map // from a weak.Pointer to a client, to its *shared
