@@ -20,6 +20,7 @@ linters:
           allow:
             - github.com/redlock-go/redlock/internal/failure
             - github.com/redlock-go/redlock/internal/jobmark
+            - github.com/redlock-go/redlock/internal/scripts
           deny:
             - pkg: github.com/redlock-go/redlock/internal
               desc: the command uses only the public API

@@ -15,6 +15,7 @@ type node struct {
 	config      redlock.Node
 	masters     []server // one, or one per shard
 	permissions verdict  // zero if a master is unreachable or has the wrong role
+	grace       verdict  // zero unless a cluster has no grace period
 	quarantine  verdict  // zero unless the restart guard keeps the node from voting
 	failover    verdict  // zero unless a Sentinel cannot fail over, or misses another member
 	logins      verdict  // zero unless a replica refuses the node's login
@@ -50,6 +51,7 @@ func Examine(ctx context.Context, m *redlock.Manager, cfg redlock.Config) (all F
 			all.add(name, "", "replicas", n.replicas(cfg))
 		}
 		all.add(name, "", "permissions", n.permissions)
+		all.add(name, "", "grace period", n.grace)
 		all.add(name, "", "quarantine", n.quarantine)
 	}
 	all.add("all nodes", "", "quorum", checkQuorum(ctx, m, len(nodes)))
@@ -66,6 +68,9 @@ func observeNode(ctx context.Context, cfg redlock.Config, config redlock.Node) n
 		if n.usable() {
 			_ = m.Admit(ctx) // the probes have names of their own, and need not wait for a grace period
 			n.permissions = checkPermissions(ctx, m, cfg, n)
+		}
+		if n.usable() && n.clustered() && !n.infoDenied() { // checkPermissions reports a denied INFO
+			n.grace = checkGrace(ctx, m, cfg.KeyPrefix)
 		}
 		if n.clustered() {
 			n.logins = checkClusterLogins(ctx, m, config)
@@ -98,6 +103,11 @@ func (n *node) clustered() bool {
 	return slices.ContainsFunc(n.masters, func(s server) bool {
 		return s.err == nil && (len(n.config.Cluster) > 0 || s.member || s.clustered())
 	})
+}
+
+// infoDenied reports whether the ACL of any master denies INFO.
+func (n *node) infoDenied() bool {
+	return slices.ContainsFunc(n.masters, func(s server) bool { return s.infoDenied })
 }
 
 func checkQuorum(ctx context.Context, m *redlock.Manager, size int) verdict {

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -40,7 +39,7 @@ func checkPermissions(ctx context.Context, m *redlock.Manager, cfg redlock.Confi
 			grants = append(grants, grant)
 		}
 	}
-	if slices.ContainsFunc(n.masters, func(s server) bool { return s.infoDenied }) {
+	if n.infoDenied() {
 		note(errors.New("the ACL denies INFO"), "a restart or a failover can give two holders", "+info")
 	}
 	fenceErr := exercise(ctx, m, redlock.WithFence())
