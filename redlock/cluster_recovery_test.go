@@ -1,6 +1,7 @@
 package redlock_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -31,7 +32,9 @@ type clusterRig struct {
 	kind  clusterKind
 	seeds []string
 
-	keyPrefix string // of new managers
+	// These are for new managers.
+	keyPrefix string
+	options   []redlock.Option
 
 	home, other *fakeredis.Shard // initially, home has the slot of slotTag
 }
@@ -42,6 +45,7 @@ type clusterKind struct {
 	readOnly bool // of that client
 	member   bool // the plain address of one member
 	replicas int
+	shards   int // 0 means 3
 }
 
 var clusterKinds = map[string]clusterKind{
@@ -67,7 +71,7 @@ func onClusters(t *testing.T, f func(t *testing.T, c *clusterRig)) {
 func newClusterRig(t *testing.T, kind clusterKind) *clusterRig {
 	t.Cleanup(func() { faketime.Sleep(10 * time.Second) }) // go-redis does not wait for its background dials
 	c := &clusterRig{t: t, net: fakeredis.NewNet(), kind: kind}
-	c.Cluster = c.net.StartCluster(t, 3)
+	c.Cluster = c.net.StartCluster(t, cmp.Or(kind.shards, 3))
 	for _, shard := range c.Shards() {
 		configureShard(shard)
 		c.seeds = append(c.seeds, shard.Master().Address())
@@ -122,7 +126,7 @@ func (c *clusterRig) newClient(options redis.ClusterOptions) *redis.ClusterClien
 func (c *clusterRig) newManagerOn(node redlock.Node) *redlock.Manager {
 	c.t.Helper()
 	node.Replicas = c.kind.replicas
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}, KeyPrefix: c.keyPrefix})
+	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}, KeyPrefix: c.keyPrefix}, c.options...)
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)

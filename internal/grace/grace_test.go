@@ -2,6 +2,7 @@ package grace
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -119,7 +120,7 @@ func pass(d time.Duration) step {
 // sample is the tick a second after the slot map.
 func sample(m *Masters) (v verdict) {
 	faketime.Sleep(second)
-	m.TakeSamples()
+	m.SamplesDue()
 	return v
 }
 
@@ -149,33 +150,37 @@ func TestMasters_Meet(t *testing.T) {
 		steps []step
 		want  verdict
 	}{
-		"listed":                         {[]step{at("A", a)}, trusted},
-		"listed and promoted":            {[]step{at("A", promoted)}, trusted},
-		"listed and young":               {[]step{at("A", young)}, verdict{false, 4 * second}},
-		"young, again":                   {[]step{at("A", young), pass(second), at("A", young)}, verdict{false, 3 * second}},
-		"started since":                  {[]step{later, at("A", reply("a", 30, 0))}, replaces},
-		"started since and young":        {[]step{later, at("A", reply("a", 0, 0))}, verdict{true, 5 * second}},
-		"started just before":            {[]step{later, at("A", reply("a", 61, 0))}, trusted},
-		"promoted and not listed":        {[]step{at("B", promoted)}, replaces},
-		"promoted and redirected to":     {[]step{redirectedBy("A", promoted)}, replaces},
-		"promoted during the samples":    {[]step{sample, pass(3 * second), at("A", promoted)}, trusted},
-		"promoted after the samples":     {[]step{sample, pass(4 * second), at("A", promoted)}, replaces},
-		"listed, after failed samples":   {[]step{sample, later, at("A", a)}, trusted},
-		"not listed, during the samples": {[]step{sample, at("B", b)}, trusted},
-		"took over":                      {[]step{at("A", a), at("A", b)}, replaces},
-		"took over, again":               {[]step{at("A", a), at("A", b), later, at("A", b)}, trusted},
-		"promoted in place":              {[]step{at("A", a), at("A", reply("a", old, 1))}, replaces},
-		"redirected to by a known one":   {[]step{at("A", a), redirectedBy("A", b)}, trusted},
-		"behind an earlier redirect":     {[]step{redirectedBy("A", b), at("A", promoted)}, trusted},
-		"without an address":             {[]step{at("", a), at("", b)}, trusted},
-		"admitted":                       {[]step{admit(promoted), at("B", promoted)}, verdict{true, 0}},
-		"admitted in its period":         {[]step{at("B", promoted), admit(promoted), at("B", promoted)}, trusted},
-		"another was admitted":           {[]step{admit(a), at("B", promoted)}, replaces},
+		"listed":                          {[]step{at("A", a)}, trusted},
+		"listed and promoted":             {[]step{at("A", promoted)}, trusted},
+		"listed and young":                {[]step{at("A", young)}, verdict{false, 4 * second}},
+		"young, again":                    {[]step{at("A", young), pass(second), at("A", young)}, verdict{false, 3 * second}},
+		"started since":                   {[]step{later, at("A", reply("a", 30, 0))}, replaces},
+		"started since and young":         {[]step{later, at("A", reply("a", 0, 0))}, verdict{true, 5 * second}},
+		"started just before":             {[]step{later, at("A", reply("a", 61, 0))}, trusted},
+		"promoted and not listed":         {[]step{at("B", promoted)}, replaces},
+		"promoted and redirected to":      {[]step{redirectedBy("A", promoted)}, replaces},
+		"promoted during the samples":     {[]step{sample, pass(3 * second), at("A", promoted)}, trusted},
+		"promoted after the samples":      {[]step{sample, pass(4 * second), at("A", promoted)}, replaces},
+		"listed, after failed samples":    {[]step{sample, later, at("A", a)}, trusted},
+		"not listed, during the samples":  {[]step{sample, at("B", b)}, trusted},
+		"not listed, after the samples":   {[]step{sample, later, at("B", b)}, replaces},
+		"redirected to after the samples": {[]step{sample, later, redirectedBy("A", b)}, replaces},
+		"frozen before the samples":       {[]step{later, at("A", promoted)}, trusted},
+		"frozen until the samples":        {[]step{later, sample, at("A", promoted)}, trusted},
+		"took over":                       {[]step{at("A", a), at("A", b)}, replaces},
+		"took over, again":                {[]step{at("A", a), at("A", b), later, at("A", b)}, trusted},
+		"promoted in place":               {[]step{at("A", a), at("A", reply("a", old, 1))}, replaces},
+		"redirected to by a known one":    {[]step{at("A", a), redirectedBy("A", b)}, trusted},
+		"behind an earlier redirect":      {[]step{redirectedBy("A", b), at("A", promoted)}, trusted},
+		"without an address":              {[]step{at("", a), at("", b)}, trusted},
+		"admitted":                        {[]step{admit(promoted), at("B", promoted)}, verdict{true, 0}},
+		"admitted in its period":          {[]step{at("B", promoted), admit(promoted), at("B", promoted)}, trusted},
+		"another was admitted":            {[]step{admit(a), at("B", promoted)}, replaces},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var m Masters
-				m.NoteSlotMap(map[string]string{"A": "key"})
+				m.NoteSlotMap(slices.Values([]string{"A"}))
 				var got verdict
 				for _, next := range c.steps {
 					got = next(&m)
@@ -186,4 +191,22 @@ func TestMasters_Meet(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The samples are due once after a second, and once after each new master.
+func TestMasters_SamplesDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m Masters
+		m.NoteSlotMap(slices.Values([]string{"A"}))
+		for i, c := range []struct {
+			event step
+			want  bool
+		}{
+			{pass(second - 1), false}, {pass(1), true}, {pass(minute), false},
+			{at("A", reply("a", old, 0)), false}, {at("A", reply("b", old, 0)), true}, {at("A", reply("b", old, 0)), false},
+		} {
+			c.event(&m)
+			require.Equal(t, fmt.Sprint("due after event ", i), m.SamplesDue(), c.want)
+		}
+	})
 }

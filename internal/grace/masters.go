@@ -1,13 +1,17 @@
 package grace
 
-import "time"
+import (
+	"iter"
+	"time"
+)
 
 // Masters is what a manager knows about the masters of a cluster, each of which has its own grace period. It is not
 // safe for concurrent use.
 type Masters struct {
 	since     time.Time          // when the first slot map was read
-	unmet     map[string]string  // a key for each address in that map that has not replied to a check yet
-	sampled   bool               // TakeSamples has returned those
+	unmet     map[string]bool    // the addresses in that map that have not replied to a check yet
+	sampledAt time.Time          // when SamplesDue has first reported true
+	metNew    bool               // Meet has found a new master since the last samples
 	answered  map[string]bool    // the addresses that have replied to a check
 	known     map[string]*master // by run_id
 	latest    Period             // outlasts the periods of all
@@ -20,25 +24,34 @@ type master struct {
 	met, admitted bool
 }
 
-// NoteSlotMap records a key for the address of each master when the manager first connects. It precedes Meet.
-func (m *Masters) NoteSlotMap(keys map[string]string) {
-	if m.since.IsZero() {
-		m.since, m.unmet, m.answered = time.Now(), keys, make(map[string]bool)
+// NoteSlotMap records the addresses of the masters when the manager first connects. It precedes Meet.
+func (m *Masters) NoteSlotMap(addresses iter.Seq[string]) {
+	if !m.since.IsZero() {
+		return
+	}
+	m.since, m.unmet, m.answered = time.Now(), make(map[string]bool), make(map[string]bool)
+	for address := range addresses {
+		m.unmet[address] = true
 	}
 }
 
-// TakeSamples returns once, a second after NoteSlotMap, the keys of the masters that have not been met. They need a
-// check, or a later promotion under the same address would pass for an old one. A brief process needs none.
-func (m *Masters) TakeSamples() map[string]string {
-	if m.sampled || time.Since(m.since) < time.Second {
-		return nil
+// SamplesDue reports whether the caller must check all masters now. Those checks are the samples.
+//
+// They are due a second after NoteSlotMap, or a later promotion under the same address would pass for an old one. A
+// brief process needs none. They are also due after each new master, so that the periods of several run side by side.
+func (m *Masters) SamplesDue() bool {
+	first := m.sampledAt.IsZero() && time.Since(m.since) >= time.Second
+	if first {
+		m.sampledAt = time.Now()
 	}
-	m.sampled = true
-	return m.unmet
+	due := first || m.metNew
+	m.metNew = false
+	return due
 }
 
-// sampleTime is how long after NoteSlotMap a reply counts as that of the master in the map, because a sample can fail.
-const sampleTime = 5 * time.Second
+// sampleTime is how long after the first samples a reply still counts as one of them, because a sample can fail. It
+// does not count from NoteSlotMap, because a serverless function can be frozen before its samples.
+const sampleTime = 4 * time.Second
 
 // retryRefusal is how long a cluster that has refused the check is not sent another.
 const retryRefusal = time.Minute
@@ -55,11 +68,11 @@ func (m *Masters) NoteRefusal() { m.refusedAt = time.Now() }
 // time and may lack keys. asked is the address to which the check was sent, and direct is whether the reply has come
 // from there.
 //
-// The masters of the first slot map may have been promoted long ago. Any other master may lack keys if it has been
-// promoted, has started since, or has taken over the address of another. The target of a resharding has them all.
+// A master may lack keys if it has started since the first slot map, has taken over the address of another, or has been
+// promoted and was not in that map. One that was in it may have been promoted long ago, and one that was neither in it
+// nor promoted may be the target of a resharding. After the samples, each may as well be a replacement.
 func (m *Masters) Meet(info Info, asked string, direct bool) (period *Period, replaces bool) {
-	met, original := m.lookUp(info), direct && m.unmet[asked] != "" && time.Since(m.since) < sampleTime
-	tookOver := direct && m.answered[asked]
+	met, listed, tookOver := m.lookUp(info), direct && m.unmet[asked], direct && m.answered[asked]
 	if direct {
 		delete(m.unmet, asked)
 		m.answered[asked] = asked != "" // without an address, a check can go to any master
@@ -68,8 +81,10 @@ func (m *Masters) Meet(info Info, asked string, direct bool) (period *Period, re
 		return &met.period, false
 	}
 	met.met = true
-	startedSince, promotedSince := info.whenUptimeReaches(1).After(m.since), met.Promotion != "" && !original
-	replaces = startedSince || promotedSince || tookOver
+	startedSince, promoted := info.whenUptimeReaches(1).After(m.since), met.Promotion != ""
+	late := !m.sampledAt.IsZero() && time.Since(m.sampledAt) >= sampleTime
+	replaces = startedSince || tookOver || promoted && !listed || late && (promoted || !listed)
+	m.metNew = m.metNew || replaces
 	if !met.admitted {
 		met.period.begin(info.whenUptimeReaches(minClusterUptime), replaces)
 	}

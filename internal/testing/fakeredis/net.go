@@ -21,6 +21,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -32,6 +33,8 @@ type Net struct {
 	nodes  []*Node          // guarded by mu
 	routes map[string]*Node // by address; guarded by mu
 	runs   int              // run_ids given out; guarded by mu
+
+	members atomic.Int64 // of all its clusters
 
 	order     sync.Mutex  // held while a message is announced: they have an order
 	messages  int         // guarded by order
