@@ -10,7 +10,7 @@ import (
 )
 
 // WithLogger sets the logger for node health, lost locks and configuration warnings. Without it, the warnings of
-// [New], and those about a server that evicts keys or denies INFO, go to [slog.Default], each once in a process.
+// [New], and those about a server that evicts keys or refuses INFO, go to [slog.Default], each once in a process.
 // Nothing else is logged.
 func WithLogger(logger *slog.Logger) Option { return optionFunc(func(m *Manager) { m.log = logger }) }
 

@@ -15,7 +15,9 @@ type Masters struct {
 	answered  map[string]bool    // the addresses that have replied to a check
 	known     map[string]*master // by run_id
 	latest    Period             // outlasts the periods of all
-	refusedAt time.Time          // when the check was last refused
+
+	hasAnswered bool      // any master, at any time
+	refusedAt   time.Time // when the check was last refused
 }
 
 type master struct {
@@ -56,13 +58,26 @@ const sampleTime = 4 * time.Second
 // retryRefusal is how long a cluster that has refused the check is not sent another.
 const retryRefusal = time.Minute
 
-// Refused reports whether the cluster has refused the check within retryRefusal. It then has no grace periods.
+// Refused reports whether the cluster has never answered a check, and has refused one within retryRefusal. It then has
+// no grace periods. Once it has answered, an error may be that of a proxy which throttles one master.
 func (m *Masters) Refused() bool {
-	return !m.refusedAt.IsZero() && time.Since(m.refusedAt) < retryRefusal
+	return !m.hasAnswered && !m.refusedAt.IsZero() && time.Since(m.refusedAt) < retryRefusal
 }
 
-// NoteRefusal records that the service or the ACL has refused a check.
-func (m *Masters) NoteRefusal() { m.refusedAt = time.Now() }
+// NoteRefusal records that the service or the ACL has refused the check for an acquire. It reports whether Refused has
+// become true for the first time.
+func (m *Masters) NoteRefusal() (isNews bool) {
+	isNews = !m.hasAnswered && m.refusedAt.IsZero()
+	m.refusedAt = time.Now()
+	return isNews
+}
+
+// RenewRefusal records a refused heartbeat. That begins no refusal, because it may be one failed sample.
+func (m *Masters) RenewRefusal() {
+	if !m.refusedAt.IsZero() {
+		m.refusedAt = time.Now()
+	}
+}
 
 // Meet returns the grace period of the master that has sent info, and reports whether that master is met for the first
 // time and may lack keys. asked is the address to which the check was sent, and direct is whether the reply has come
@@ -72,6 +87,7 @@ func (m *Masters) NoteRefusal() { m.refusedAt = time.Now() }
 // promoted and was not in that map. One that was in it may have been promoted long ago, and one that was neither in it
 // nor promoted may be the target of a resharding. After the samples, each may as well be a replacement.
 func (m *Masters) Meet(info Info, asked string, direct bool) (period *Period, replaces bool) {
+	m.hasAnswered = true
 	met, listed, tookOver := m.lookUp(info), direct && m.unmet[asked], direct && m.answered[asked]
 	if direct {
 		delete(m.unmet, asked)

@@ -1,0 +1,80 @@
+package redlock_test
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/redlock"
+)
+
+const refusalWarning = "refuses INFO in a script"
+
+// logged returns the log of the managers that are created next. Close them before reading it.
+func (c *clusterRig) logged() *strings.Builder {
+	log := new(strings.Builder)
+	c.options = []redlock.Option{redlock.WithLogger(slog.New(slog.NewTextHandler(log, nil)))}
+	return log
+}
+
+// A cluster that has answered a check gets all later ones, and causes no warning, whether a master refuses one check
+// or every check of a busy holder.
+func TestClusterGrace_Throttled(t *testing.T) {
+	t.Parallel()
+	for _, calls := range []int{1, 200} {
+		t.Run(fmt.Sprint("calls=", calls), func(t *testing.T) {
+			onClusters(t, func(t *testing.T, c *clusterRig) {
+				rival, log := c.connected(), c.logged()
+				holder := c.newManager()
+				held := c.mustLock(holder, slotTag+"a", longTTL)
+				faketime.Advance(2 * time.Second)
+				refused, busy := countChecks(c.other.Master(), "ERR throttled"), make(chan error)
+				go func() {
+					var err error
+					for i := 0; i < calls && err == nil; i++ {
+						err = holder.Do(t.Context(), otherTag, noWork)
+						faketime.Sleep(noWait)
+					}
+					busy <- err
+				}()
+				faketime.Advance(noWait)
+				requireAtLeast(t, "refused checks", refused.Load(), 1)
+				c.home.Master().StartEmpty()
+				c.mustLock(rival, held.Resource())
+				lost := held.Err()
+				require.NoError(t, <-busy)
+				require.ErrorIs(t, lost, redlock.ErrLost)
+				require.NoError(t, holder.Close(t.Context()))
+				require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 0)
+			})
+		})
+	}
+}
+
+// A cluster that has never answered a check causes one warning, and a leader asks each master once a minute.
+func TestClusterGrace_RefusalWarning(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		var checks []*atomic.Int64
+		for _, shard := range c.Shards() {
+			checks = append(checks, countChecks(shard.Master(), "ERR This Redis command is not allowed from script"))
+		}
+		log := c.logged()
+		m := c.newManager()
+		for _, resource := range c.onEach("a") {
+			c.mustLock(m, resource, redlock.WithAutoRenew())
+		}
+		faketime.Advance(10*time.Minute + 30*time.Second)
+		for _, n := range checks {
+			require.Between(t, "the checks of a master", n.Load(), 10, 11)
+		}
+		c.timeLock(m, slotTag)
+		require.NoError(t, m.Close(t.Context()))
+		require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 1)
+	})
+}
