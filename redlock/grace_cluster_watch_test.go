@@ -78,3 +78,45 @@ func TestClusterGrace_RefusalWarning(t *testing.T) {
 		require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 1)
 	})
 }
+
+// The master that has granted a lock through a redirect gets a heartbeat, whichever lock its source has granted last.
+func TestClusterGrace_RedirectedGrant(t *testing.T) {
+	t.Parallel()
+	for _, finished := range []bool{false, true} {
+		for _, first := range []bool{false, true} {
+			t.Run(fmt.Sprint("finished=", finished, ", first=", first), func(t *testing.T) {
+				onClusters(t, func(t *testing.T, c *clusterRig) {
+					holder, rival, stays, target := c.connected(), c.connected(), c.homeTag(), c.Shards()[1]
+					if !first {
+						c.timeLock(holder, stays)
+					}
+					if migration := c.Migrate(slotTag, target); finished {
+						migration.Finish()
+					}
+					held := c.mustLock(holder, slotTag+"a", longTTL)
+					c.timeLock(holder, stays)
+					faketime.Advance(3 * time.Second)
+					target.Master().StartEmpty()
+					c.requireLossFirst(held, rival)
+				})
+			})
+		}
+	}
+}
+
+// That heartbeat comes once a second, during the migration and after it.
+func TestClusterGrace_RedirectedHeartbeat(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m, target := c.connected(), c.Shards()[1]
+		migration := c.Migrate(slotTag, target)
+		c.mustLock(m, slotTag+"a", redlock.WithTTL(time.Hour))
+		for _, step := range []func(){migration.MoveKeys, migration.Finish} {
+			step()
+			faketime.Advance(2 * time.Second)
+			checks := countChecks(target.Master(), "")
+			faketime.Advance(time.Minute)
+			require.Between(t, "checks in a minute", checks.Load(), 59, 61)
+		}
+	})
+}
