@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -115,5 +117,34 @@ func TestClusterGrace_OtherCluster(t *testing.T) {
 		_, err := rival.Lock(t.Context(), held.Resource(), redlock.WithWait(time.Minute))
 		require.NoError(t, err)
 		require.ErrorIs(t, held.Err(), redlock.ErrLost)
+	})
+}
+
+// A client that divides the keys among standalone servers does not take one of them for the restart of another. With
+// one server, as for a FailoverClusterClient, there is a grace period.
+func TestClusterGrace_StandaloneShards(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, redlock.Config{}, map[string]int{"one": 1, "three": 3}, func(t *testing.T, r *rig, servers int) {
+		var slots []redis.ClusterSlot
+		for i := range servers {
+			nodes := []redis.ClusterNode{{Addr: nodeAddress(i)}}
+			slots = append(slots, redis.ClusterSlot{Start: 16384 * i / servers, End: 16384*(i+1)/servers - 1, Nodes: nodes})
+		}
+		c := &clusterRig{t: t}
+		m := c.newManagerOn(redlock.Client(c.newClient(redis.ClusterOptions{
+			Dialer:       r.net.DialContext,
+			ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
+		})))
+		for i := range 90 {
+			c.requireNoPause(m, []string{fmt.Sprint(i)})
+			faketime.Advance(graceRetry)
+		}
+		for _, n := range r.nodes[:servers] {
+			requireAtLeast(t, "the scripts of a server", countCommands(n, "EVALSHA"), 1)
+		}
+		if servers == 1 {
+			r.nodes[0].StartEmpty()
+			requireAtLeast(t, "the wait after a restart", c.timeLock(m, slotTag), failoverGrace)
+		}
 	})
 }
