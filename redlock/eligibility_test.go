@@ -76,3 +76,30 @@ func TestEligibility_NoRunID(t *testing.T) {
 		}
 	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 }
+
+const evictionCause = "evicts held locks"
+
+// A server that begins to evict keeps its vote after a reconnection, and causes a warning. A new manager refuses it,
+// and so does the old one once it has restarted.
+func TestEligibility_PolicyChanged(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		var log strings.Builder
+		m := r.newManager(r.config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
+		r.nodes[0].SetEviction("allkeys-lfu")
+		r.nodes[0].Pause() // a client's pool would reconnect unnoticed
+		faketime.Advance(3 * time.Second)
+		r.nodes[0].Resume()
+		faketime.Advance(time.Minute)
+		r.mustUnlock(lock)
+		require.ErrorContains(t, r.Ping(t.Context()), evictionCause)
+
+		r.nodes[0].Start()
+		_ = m.Ping(t.Context()) // finds the restart
+		faketime.Advance(time.Second)
+		require.ErrorContains(t, m.Do(t.Context(), "a", noWork), evictionCause)
+		require.NoError(t, m.Close(t.Context()))
+		require.Equal(t, "warnings", strings.Count(log.String(), "allkeys-lfu can evict"), 1)
+	})
+}

@@ -64,7 +64,7 @@ type Meeting struct {
 func (s *Servers) Meet(d *Description) Meeting {
 	first := s.last == nil
 	other := !first && d.differs(*s.last)
-	if d.Identifiable() && (first || other) {
+	if d.Identifiable() && s.IsNew(d) {
 		s.Period.begin(d.YoungUntil, other)
 	}
 	if first || d.RunID != "" { // a refused INFO must not make the same server look new afterwards
@@ -74,6 +74,11 @@ func (s *Servers) Meet(d *Description) Meeting {
 	// stall would then fail calls.
 	hidden := !first && d.InfoDenied && !d.IsCluster()
 	return Meeting{Other: other, MayLackKeys: other && d.Identifiable() || hidden}
+}
+
+// IsNew reports whether d is the first server, or can be identified as another than the last.
+func (s *Servers) IsNew(d *Description) bool {
+	return s.last == nil || d.Identifiable() && d.differs(*s.last)
 }
 
 // NoteDemotion records that the last server is a replica now, if d says so. It is then another when it is promoted.

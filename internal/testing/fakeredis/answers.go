@@ -64,7 +64,7 @@ func (n *Node) info(args []string) string {
 	if len(args) == 0 {
 		return server + "\r\n" + replication
 	}
-	return map[string]string{"server": server, "replication": replication}[strings.ToLower(args[0])]
+	return map[string]string{"server": server, "replication": replication, "memory": n.memory}[strings.ToLower(args[0])]
 }
 
 // tells answers a command of a script that asks for what miniredis does not know; nil:

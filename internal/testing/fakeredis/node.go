@@ -62,6 +62,7 @@ type settings struct {
 	startedAt    time.Time // by its clock
 	replID       string    // its master_replid2: zeros, and then another one with each promotion
 	roleOnly     bool      // INFO replication has no other field
+	memory       string    // the section of INFO
 	replicaLines []string  // of INFO replication
 	role         string
 	readOnly     bool
@@ -343,6 +344,11 @@ func (n *Node) SetRunID(id string) { n.set(func() { n.runID = id }) }
 
 // ReportRoleOnly leaves only the role in INFO replication, as Azure Cache for Redis does.
 func (n *Node) ReportRoleOnly() { n.set(func() { n.roleOnly = true }) }
+
+// SetEviction gives the node a memory limit and a maxmemory-policy, which it only reports.
+func (n *Node) SetEviction(policy string) {
+	n.set(func() { n.memory = "# Memory\r\nmaxmemory:1000000\r\nmaxmemory_policy:" + policy + "\r\n" })
+}
 
 // ListReplicas sets the replicas that INFO lists, each as in "state=online,offset=1,lag=0".
 func (n *Node) ListReplicas(states ...string) { n.set(func() { n.replicaLines = states }) }
