@@ -194,9 +194,15 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // open on a healthy server. For example, a server that has restarted replies NOSCRIPT until it has the scripts
 // again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
 //
-// A cluster client that asks an unresponsive member for the new master waits for its ReadTimeout, which is 5s
-// by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout.
-// Allow for that in the TTL, or use a URI.
+// A cluster client can wait 25s for the slot map of an unresponsive member. If a shard is down meanwhile, the Manager
+// uses a temporary client with the same options, until yours has ended that reload. Hooks that you have added to your
+// client or its members miss those commands. The temporary client sends credentials only after Redis has answered
+// a PING, so it does not work if a DialHook adds TLS.
+//
+// Without a temporary client, a holder can miss the grace period of the next master. That is also the case if your
+// client has ClusterSlots, or if all masters and seeds are silent. Your client then waits for its ReadTimeout, which is
+// 5s by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that
+// in the TTL, or use a URI.
 //
 // A credentials provider needs its own timeout, because go-redis may call it without a deadline.
 //

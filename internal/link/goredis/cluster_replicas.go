@@ -66,6 +66,7 @@ func (t *Transport) follow(
 	target := r.masterAt(pl.ctx, to.address)
 	if target == nil { // CLUSTER SLOTS omits a master until it has received its first slot
 		target = r.newMember(from, to.address)
+		target.AddHook(greeter{transport: t})
 		defer func() { _ = target.Close() }()
 	}
 	var before []string

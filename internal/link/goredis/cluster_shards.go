@@ -21,7 +21,7 @@ var errReplacedMaster = errors.New("CLUSTER SHARDS lists a failed master that ha
 
 // A shardsFilter is a hook for the members of a cluster client. It turns such a reply into an error, which makes
 // the client use CLUSTER SLOTS.
-type shardsFilter struct{}
+type shardsFilter struct{ noHook }
 
 func (shardsFilter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
@@ -33,9 +33,14 @@ func (shardsFilter) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	}
 }
 
-func (shardsFilter) DialHook(next redis.DialHook) redis.DialHook { return next }
+// A noHook changes nothing. Other hooks embed it.
+type noHook struct{}
 
-func (shardsFilter) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (noHook) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (noHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (noHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return next
 }
 
