@@ -61,7 +61,8 @@ groups:
           summary: The node {{ $labels.redlock_node_name }} of {{ $labels.job }} has been down for 5 minutes.
           runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#log-messages
 
-      # A failover can cause one rejection, so this is only a warning.
+      # A failover can cause one rejection, and so can the replicas behind Sentinel if they stall for 3s. This is
+      # therefore only a warning.
       - alert: RedlockNodeRejectsCommands
         expr: |
           sum by (job, redlock_node_name) (

@@ -33,8 +33,9 @@ type Hooks struct {
 	NodeDown func(NodeEvent) // a node is unreachable or must not vote, because of Err
 
 	// NodeRejected reports that a node is up, but has lost a vote because of Err. For example, its server is out
-	// of memory, cannot save, or denies a command, or its replicas do not acknowledge a write. The first
-	// rejection is reported at once, and then at most one a minute for each node. Contention does not count.
+	// of memory, cannot save, or denies a command, or its replicas do not acknowledge a write, or it is a Sentinel's
+	// master that may be cut off. The first rejection is reported at once, and then at most one a minute for each
+	// node. Contention does not count.
 	NodeRejected func(NodeEvent)
 }
 

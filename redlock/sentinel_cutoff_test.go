@@ -164,3 +164,21 @@ func TestCutOff_Brief(t *testing.T) {
 		requirelock.Held(t, lock)
 	})
 }
+
+// A master that is cut off counts as a rejection, because a quorum would hide it.
+func TestCutOff_Rejection(t *testing.T) {
+	t.Parallel()
+	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, _ []*fakeredis.Sentinel) {
+		rejections := make(chan error, 10)
+		hooks := redlock.Hooks{NodeRejected: func(e redlock.NodeEvent) { rejections <- e.Err }}
+		r.nodes[0].ListReplicas(silent, silent)
+		for _, node := range sentinelKinds {
+			cfg := redlock.Config{Nodes: []redlock.Node{node(r, r.net.DialContext)}}
+			r.Manager = r.newManager(cfg, redlock.WithHooks(hooks))
+			r.requireCutOff()
+			r.requireCutOff()
+			require.Equal(t, "rejections", len(rejections), 1)
+			require.ErrorContains(t, <-rejections, cutOffCause)
+		}
+	})
+}
