@@ -238,6 +238,7 @@ func TestAtLeastOnce_Rollout(t *testing.T) {
 func TestAtLeastOnce_Memory(t *testing.T) {
 	onBothTransports(t, func(t *testing.T, n *network) {
 		n.nodes = n.nodes[:1]
+		n.nodes[0].SetDelay(0, 0) // the node visits every key whenever time has passed
 		ctx, m := t.Context(), n.manager()
 		invoices := recipes.Job{Manager: m, Name: "invoices"}
 		wantStart(t, true)(invoices.RunKey(ctx, "january", work(0)))
