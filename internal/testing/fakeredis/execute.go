@@ -131,6 +131,9 @@ func (n *Node) refusal(s *session, name string, args []string, direct bool) stri
 	}
 	if direct && n.cluster != nil {
 		if line := n.redirect(s, name, args); line != "" {
+			if n.onRedirect != nil && (strings.HasPrefix(line, "ASK ") || strings.HasPrefix(line, "MOVED ")) {
+				n.onRedirect(Command{Name: name, Args: args})
+			}
 			return line
 		}
 	}

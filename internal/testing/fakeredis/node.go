@@ -53,6 +53,8 @@ type Node struct {
 	onCommand func(Command) Action
 	settings
 
+	onRedirect func(Command)
+
 	subscribers map[string][]*session // by channel, in the order in which they subscribed
 }
 
@@ -249,6 +251,9 @@ func (n *Node) SetBuffer(bytes int) { n.set(func() { n.buffer = bytes }) }
 // OnCommand has f decide what becomes of each command, in the moment in which
 // the node would execute it. f is called by one goroutine. Nil: all pass.
 func (n *Node) OnCommand(f func(Command) Action) { n.set(func() { n.onCommand = f }) }
+
+// OnRedirect has f called for each command that gets ASK or MOVED. f must not call the node's methods.
+func (n *Node) OnRedirect(f func(Command)) { n.set(func() { n.onRedirect = f }) }
 
 // FailWith answers a command with an error line such as "OOM command not
 // allowed", also inside a script; an empty line ends that. The command is a

@@ -15,6 +15,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/redlock-go/redlock/internal/link"
+	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -130,8 +132,22 @@ func (r *run) startServer(roundTrip time.Duration) *fakeredis.Node {
 func (r *run) adopt(server *fakeredis.Node, roundTrip time.Duration) *fakeredis.Node {
 	server.SetDelay(roundTrip/2, roundTrip/2)
 	server.SetACL(r.aclRules...)
+	server.OnRedirect(func(c fakeredis.Command) {
+		if isAcquire(c) {
+			r.redirectedAcquires.Add(1)
+		}
+	})
 	r.servers = append(r.servers, server)
 	return server
+}
+
+var acquireScripts = []*link.Script{link.NewScript(scripts.Set), link.NewScript(scripts.Acquire)}
+
+// isAcquire reports whether a command is the acquire of a lock or of a reader.
+func isAcquire(c fakeredis.Command) bool {
+	isCalled := func(s *link.Script) bool { return c.Args[0] == s.Digest || c.Args[0] == s.Source }
+	ofReader := slices.Contains(c.Args, "acquire") || slices.Contains(c.Args, "arrive")
+	return c.Name == "SET" || ofReader || slices.ContainsFunc(acquireScripts, isCalled)
 }
 
 // noMaintenance keeps go-redis from looking up the host's name.
