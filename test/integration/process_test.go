@@ -89,6 +89,8 @@ func (c *child) execute(line string) (err error) {
 	switch command, argument, _ := strings.Cut(line, " "); command {
 	case "trylock":
 		c.lock, err = c.manager.TryLock(ctx, c.resource)
+	case "cycle":
+		err = cycle(ctx, c.manager, argument)
 	case "extend":
 		err = c.lock.Extend(ctx, 0)
 	case "unlock":
@@ -154,6 +156,23 @@ func (q *quorum) startProcess(t *testing.T, spec processSpec) *process {
 	for _, node := range q.proxies {
 		spec.Addrs = append(spec.Addrs, node.Addr)
 	}
+	p := startChild(t, spec)
+	require.Eventually(t, func() error {
+		err := p.do(t, "do").err()
+		for i, node := range q.proxies {
+			if err == nil && node.Count("SET") == 0 {
+				err = fmt.Errorf("node %d has received no acquire", i)
+			}
+		}
+		return err
+	})
+	q.wantFree(t, spec.Resource)
+	return p
+}
+
+// startChild starts a child, which is killed with the test.
+func startChild(t *testing.T, spec processSpec) *process {
+	t.Helper()
 	text, err := json.Marshal(spec)
 	require.NoError(t, err)
 	program, err := os.Executable()
@@ -171,16 +190,6 @@ func (q *quorum) startProcess(t *testing.T, spec processSpec) *process {
 		_ = p.Process.Kill()
 		_ = p.Wait()
 	})
-	require.Eventually(t, func() error {
-		err := p.do(t, "do").err()
-		for i, node := range q.proxies {
-			if err == nil && node.Count("SET") == 0 {
-				err = fmt.Errorf("node %d has received no acquire", i)
-			}
-		}
-		return err
-	})
-	q.wantFree(t, spec.Resource)
 	return p
 }
 

@@ -13,9 +13,9 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// Masters that were promoted before a manager started pause none of its calls, even if the ACL allows only keys that
-// begin with something other than KeyPrefix. The test measures calls, so it runs alone.
-func TestClusterGrace_KeyPattern(t *testing.T) {
+// startPatchedCluster returns a cluster whose shards have all failed over.
+func startPatchedCluster(t *testing.T) *servers.Cluster {
+	t.Helper()
 	c := servers.StartCluster(t, servers.Default, servers.ClusterOptions{})
 	avoidShardsBug(t, c)
 	for i, replica := range c.Replicas {
@@ -23,6 +23,13 @@ func TestClusterGrace_KeyPattern(t *testing.T) {
 		c.AwaitMaster(t, shardTags[i], replica)
 		replica.AwaitAge(t)
 	}
+	return c
+}
+
+// Masters that were promoted before a manager started pause none of its calls, even if the ACL allows only keys that
+// begin with something other than KeyPrefix. The test measures calls, so it runs alone.
+func TestClusterGrace_KeyPattern(t *testing.T) {
+	c := startPatchedCluster(t)
 	for _, s := range c.Servers {
 		require.NoError(t, s.Client.ACLSetUser(t.Context(), "app", "on", ">secret", "~app:*", "&*", "+@all").Err())
 	}
@@ -45,4 +52,19 @@ func TestClusterGrace_KeyPattern(t *testing.T) {
 	time.Sleep(6 * time.Second) // a master that is met sooner passes for an old one, and no event ends that time
 	requireNoPause("app:" + shardTags[1])
 	requireNoPause("app:" + shardTags[2])
+}
+
+// Nor do they pause a process that was frozen after its first call, as a serverless function is. The test measures
+// calls, so it runs alone.
+func TestClusterGrace_FrozenProcess(t *testing.T) {
+	p := startChild(t, processSpec{Addrs: []string{startPatchedCluster(t).URI()}})
+	require.NoError(t, p.do(t, "cycle "+shardTags[0]).err())
+	p.pause(t)
+	time.Sleep(6 * time.Second) // a master that is met sooner passes for an old one, and no event ends that time
+	p.resume(t)
+	for _, tag := range shardTags[1:] {
+		start := time.Now()
+		require.NoError(t, p.do(t, "cycle "+tag).err())
+		require.Between(t, "the first call for "+tag, time.Since(start), 0, 1500*time.Millisecond)
+	}
 }
