@@ -19,7 +19,7 @@ const (
 	Baseline = "1e63da70c8d867156648c4f79adac92b2a2c416d"
 
 	// Previous is the latest release.
-	Previous = "c71fee7185c9646adb2fa798ad51b84fb1519c64"
+	Previous = "8b10a3b2f63f2e25359096557d25e06272ad01c4"
 
 	// Current is the version of the working tree.
 	Current = "current"
