@@ -195,14 +195,13 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
 //
 // A cluster client can wait 25s for the slot map of an unresponsive member. If a shard is down meanwhile, the Manager
-// uses a temporary client with the same options, until yours has ended that reload. Hooks that you have added to your
-// client or its members miss those commands. The temporary client sends credentials only after Redis has answered
-// a PING, so it does not work if a DialHook adds TLS.
+// uses a stand-in client with the same options, until yours has ended that reload. Hooks that you have added to your
+// client or its members miss those commands. The stand-in sends credentials only after Redis has answered a PING.
 //
-// Without a temporary client, a holder can miss the grace period of the next master. That is also the case if your
-// client has ClusterSlots, or if all masters and seeds are silent. Your client then waits for its ReadTimeout, which is
-// 5s by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that
-// in the TTL, or use a URI.
+// There is no stand-in if your client has ClusterSlots, if it connects only through a DialHook, or if all masters and
+// seeds are silent. A holder can then miss the grace period of the next master. Your client waits for its ReadTimeout,
+// which is 5s by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow
+// for that in the TTL, or use a URI.
 //
 // A credentials provider needs its own timeout, because go-redis may call it without a deadline.
 //
