@@ -73,6 +73,7 @@ func TestServers_Meet(t *testing.T) {
 		"first and promoted":          {[]session{up("a", old, 1)}, trusted},
 		"first and young":             {[]session{up("a", 0, 0)}, verdict{false, 3 * second}},
 		"young within a second":       {[]session{midSecond}, verdict{false, 1750 * time.Millisecond}},
+		"young without a run_id":      {[]session{up("", 0, 0)}, trusted},
 		"the same":                    {[]session{a, a}, trusted},
 		"always young":                {[]session{up("a", 0, 0), up("a", 0, 0)}, trusted},
 		"another":                     {[]session{a, b}, replaces},
@@ -104,6 +105,22 @@ func TestServers_Meet(t *testing.T) {
 				require.Equal(t, "the verdict", verdictOf(met.MayLackKeys, &s.Period), c.want)
 			})
 		})
+	}
+}
+
+// Only a server that can be identified is new after the first. Any with another identity may have missed commands.
+func TestServers_IsNew(t *testing.T) {
+	for _, sharded := range []bool{false, true} {
+		var s Servers
+		a, b := server(reply("a", old, 0)), server(reply("b", old, 0))
+		a.Sharded, b.Sharded = sharded, sharded
+		for i, c := range []struct {
+			next         *Description
+			isNew, other bool
+		}{{&a, true, false}, {&a, false, false}, {&b, !sharded, true}} {
+			require.Equal(t, fmt.Sprint("IsNew of server ", i), s.IsNew(c.next), c.isNew)
+			require.Equal(t, fmt.Sprint("Other of server ", i), s.Meet(c.next).Other, c.other)
+		}
 	}
 }
 
@@ -142,7 +159,7 @@ func at(address string, info Info) step { return meet(address, true, info) }
 
 func redirectedBy(address string, info Info) step { return meet(address, false, info) }
 
-// Each row has the events after a first slot map with the address A, and the verdict on the last reply.
+// Each row has the events after a first slot map with the address A and a gap, and the verdict on the last reply.
 func TestMasters_Meet(t *testing.T) {
 	a, b, young, promoted := reply("a", old, 0), reply("b", old, 0), reply("y", 1, 0), reply("p", old, 1)
 	later := pass(minute)
@@ -156,6 +173,7 @@ func TestMasters_Meet(t *testing.T) {
 		"young, again":                    {[]step{at("A", young), pass(second), at("A", young)}, verdict{false, 3 * second}},
 		"started since":                   {[]step{later, at("A", reply("a", 30, 0))}, replaces},
 		"started since and young":         {[]step{later, at("A", reply("a", 0, 0))}, verdict{true, 5 * second}},
+		"started in the same second":      {[]step{pass(minute + second/2), at("A", reply("a", 61, 0))}, replaces},
 		"started just before":             {[]step{later, at("A", reply("a", 61, 0))}, trusted},
 		"promoted and not listed":         {[]step{at("B", promoted)}, replaces},
 		"promoted and redirected to":      {[]step{redirectedBy("A", promoted)}, replaces},
@@ -173,14 +191,15 @@ func TestMasters_Meet(t *testing.T) {
 		"redirected to by a known one":    {[]step{at("A", a), redirectedBy("A", b)}, trusted},
 		"behind an earlier redirect":      {[]step{redirectedBy("A", b), at("A", promoted)}, trusted},
 		"without an address":              {[]step{at("", a), at("", b)}, trusted},
-		"admitted":                        {[]step{admit(promoted), at("B", promoted)}, verdict{true, 0}},
+		"without an address, later":       {[]step{at("", a), sample, later, at("", b)}, replaces},
+		"admitted":                        {[]step{admit(promoted), at("B", promoted)}, verdict{true, 0}}, // holders are told
 		"admitted in its period":          {[]step{at("B", promoted), admit(promoted), at("B", promoted)}, trusted},
 		"another was admitted":            {[]step{admit(a), at("B", promoted)}, replaces},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var m Masters
-				m.NoteSlotMap(slices.Values([]string{"A"}))
+				m.NoteSlotMap(slices.Values([]string{"A", ""}))
 				var got verdict
 				for _, next := range c.steps {
 					got = next(&m)
@@ -197,16 +216,38 @@ func TestMasters_Meet(t *testing.T) {
 func TestMasters_SamplesDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var m Masters
-		m.NoteSlotMap(slices.Values([]string{"A"}))
+		m.NoteSlotMap(slices.Values([]string{"A", "C"}))
 		for i, c := range []struct {
 			event step
 			want  bool
 		}{
 			{pass(second - 1), false}, {pass(1), true}, {pass(minute), false},
 			{at("A", reply("a", old, 0)), false}, {at("A", reply("b", old, 0)), true}, {at("A", reply("b", old, 0)), false},
+			{func(m *Masters) verdict {
+				at("A", reply("c", old, 0))(m)
+				return at("C", reply("d", old, 0))(m) // a trusted one does not hide the new one
+			}, true},
 		} {
 			c.event(&m)
 			require.Equal(t, fmt.Sprint("due after event ", i), m.SamplesDue(), c.want)
 		}
+	})
+}
+
+// A refusal lasts a minute, and only while no master has answered. A heartbeat renews one, and begins none.
+func TestMasters_Refused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m Masters
+		m.NoteSlotMap(slices.Values([]string{"A"}))
+		m.RenewRefusal()
+		require.Equal(t, "Refused after a heartbeat", m.Refused(), false)
+		require.Equal(t, "the first refusal warns", m.NoteRefusal(), true)
+		require.Equal(t, "the second warns", m.NoteRefusal(), false)
+		faketime.Sleep(minute)
+		require.Equal(t, "Refused after a minute", m.Refused(), false)
+		m.RenewRefusal()
+		require.Equal(t, "Refused after the next heartbeat", m.Refused(), true)
+		m.Meet(reply("a", old, 0), "A", true)
+		require.Equal(t, "Refused after an answer", m.Refused(), false)
 	})
 }
