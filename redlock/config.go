@@ -107,8 +107,8 @@ type Config struct {
 	// AllowEviction accepts a server with any maxmemory-policy, without a warning. Set it only if the locks merely save
 	// work, because an evicted lock can get a second holder. By default, a server that has a memory limit and
 	// volatile-ttl, an LFU policy or a random one does not vote, and any other policy but noeviction causes a warning.
-	// The policy is read when the manager connects, and on a cluster from one master. If it changes, the server that
-	// the manager has accepted, or its cluster, keeps its vote, and causes a warning at the next reconnection.
+	// The policy is read when the manager connects. If it changes, a server or a cluster that the manager has accepted
+	// keeps its vote. A single server then causes a warning at the next reconnection.
 	AllowEviction bool
 
 	// ConfigKeys lets [New] refuse a setting that a decoder has dropped. It is not for use by programs.

@@ -182,7 +182,8 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A ClusterSlots function must be safe for concurrent use. A client that uses one
 // to shard keys over standalone servers is safe only while no slot moves without
-// its keys. It has no grace period. In a quorum, it loses its vote in most extensions. With Replicas, it is refused.
+// its keys. With several servers, it has no grace period. In a quorum, it loses its vote in most extensions. With
+// Replicas, it is refused.
 //
 // Calls wait while the pool is full. With a PipelinePoolSize of -1, renewals share the pool with your own
 // commands, so blocking commands such as BLPOP must leave a connection free.
@@ -196,9 +197,10 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A cluster client can wait 25s for the slot map of an unresponsive member. If a shard is down meanwhile, the Manager
 // uses a stand-in client with the same options, until yours has ended that reload. Hooks that you have added to your
-// client or its members miss those commands. The stand-in sends credentials only after Redis has answered a PING.
+// client or its members miss those commands. A DialHook may add TLS, so the stand-in sends credentials on a connection
+// only after Redis has answered a PING there.
 //
-// There is no stand-in if your client has ClusterSlots, if it connects only through a DialHook, or if all masters and
+// A stand-in cannot help if your client has ClusterSlots, if it connects only through a DialHook, or if all masters and
 // seeds are silent. A holder can then miss the grace period of the next master. Your client waits for its ReadTimeout,
 // which is 5s by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow
 // for that in the TTL, or use a URI.

@@ -38,7 +38,9 @@ The following warnings do not appear if their command is denied or unknown:
     the replica's settings.
   - By ACL DRYRUN, the user "default" may not write a lock, on a node that relies
     on its append-only file. This tries only SET on a lock's key, although that
-    user needs all permissions.`
+    user needs all permissions.
+
+On a cluster, the check of the grace period reaches only one master.`
 
 func newDoctorCommand(source *configSource) *cobra.Command {
 	cmd := &cobra.Command{Use: "doctor", Short: "Check the nodes and suggest fixes", Long: doctorHelp, Args: cobra.NoArgs}

@@ -39,8 +39,9 @@ func (m *Masters) NoteSlotMap(addresses iter.Seq[string]) {
 
 // SamplesDue reports whether the caller must check all masters now. Those checks are the samples.
 //
-// They are due a second after NoteSlotMap, or a later promotion under the same address would pass for an old one. A
-// brief process needs none. They are also due after each new master, so that the periods of several run side by side.
+// They are due a second after NoteSlotMap, because a later promotion under the same address would otherwise pass for an
+// old one. A brief process needs none. They are also due after each new master, so that the periods of several run side
+// by side.
 func (m *Masters) SamplesDue() bool {
 	first := m.sampledAt.IsZero() && time.Since(m.since) >= time.Second
 	if first {
@@ -64,8 +65,8 @@ func (m *Masters) Refused() bool {
 	return !m.hasAnswered && !m.refusedAt.IsZero() && time.Since(m.refusedAt) < retryRefusal
 }
 
-// NoteRefusal records that the service or the ACL has refused the check for an acquire. It reports whether Refused has
-// become true for the first time.
+// NoteRefusal records that the service or the ACL has refused the check for an acquire. It reports whether to warn,
+// which is due once, and only if no master has answered.
 func (m *Masters) NoteRefusal() (isNews bool) {
 	isNews = !m.hasAnswered && m.refusedAt.IsZero()
 	m.refusedAt = time.Now()
@@ -85,7 +86,7 @@ func (m *Masters) RenewRefusal() {
 //
 // A master may lack keys if it has started since the first slot map, has taken over the address of another, or has been
 // promoted and was not in that map. One that was in it may have been promoted long ago, and one that was neither in it
-// nor promoted may be the target of a resharding. After the samples, each may as well be a replacement.
+// nor promoted may be the target of a resharding. After the samples, either of those two counts as new.
 func (m *Masters) Meet(info Info, asked string, direct bool) (period *Period, replaces bool) {
 	m.hasAnswered = true
 	met, listed, tookOver := m.lookUp(info), direct && m.unmet[asked], direct && m.answered[asked]

@@ -12,7 +12,7 @@ const afterReplacement = 2 * time.Second
 // Err is why a node does not vote on an acquire in its grace period. A quiet process finds a server long after it has
 // started or taken over.
 var Err = errors.New("the server has just started or taken over, or this process has just found a new server, " +
-	"which grants no lock for up to 3s, or 5s in a cluster (a test that starts its own server can call Admit)")
+	"so the node grants no lock for up to 3s, or 5s in a cluster (a test that starts its own server can call Admit)")
 
 // A Period is that of one server. The zero value has ended. It is not safe for concurrent use.
 type Period struct {

@@ -34,7 +34,7 @@ func (t *Transport) beatMastersLocked() {
 	}
 }
 
-// beatStrayLocked checks the master to which s has last redirected a lock, or leaves that to the master's own shard.
+// beatStrayLocked checks the master of the last redirected lock, or leaves that to the master's own shard.
 func (s *shard) beatStrayLocked() {
 	key := s.stray.key
 	if key == "" {
