@@ -8,8 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -118,5 +120,40 @@ func TestClusterGrace_RedirectedHeartbeat(t *testing.T) {
 			faketime.Advance(time.Minute)
 			require.Between(t, "checks in a minute", checks.Load(), 59, 61)
 		}
+	})
+}
+
+// If one master has redirected grants to two others, both get heartbeats once the slots have moved.
+func TestClusterGrace_TwoTargets(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		holder, rival, second, target := c.connected(), c.connected(), c.homeTag(), c.Shards()[1]
+		migrations := []*fakeredis.Migration{c.Migrate(slotTag, target), c.Migrate(second, c.Shards()[2])}
+		held := c.mustLock(holder, slotTag+"a", longTTL)
+		c.mustLock(holder, second+"a", longTTL)
+		each(migrations, (*fakeredis.Migration).Finish)
+		faketime.Advance(5 * time.Second)
+		target.Master().StartEmpty()
+		c.requireLossFirst(held, rival)
+	})
+}
+
+// The heartbeat for a silent target of a migration delays no call on the source.
+func TestClusterGrace_SilentTarget(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m, stays, target := c.connected(), c.homeTag(), c.Shards()[1]
+		held := c.mustLock(m, stays+"a", redlock.WithAutoRenew())
+		c.Migrate(slotTag, target)
+		c.timeLock(m, slotTag)
+		faketime.Advance(2 * time.Second)
+		target.Master().Pause()
+		defer target.Master().Resume()
+		for range 150 {
+			c.requireNoPause(m, []string{stays})
+			faketime.Advance(graceRetry)
+		}
+		requirelock.Held(t, held)
+		require.Equal(t, "the target has been sent something", target.Master().InFlight(""), true)
 	})
 }

@@ -1,6 +1,7 @@
 package goredis
 
 import (
+	"context"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/grace"
@@ -14,64 +15,78 @@ type watch struct {
 	beatAt  time.Time
 }
 
-func (w *watch) isDue() bool { return !w.beating && !isWithin(heartbeatAge, w.beatAt) }
-
-func (s *shard) needsBeatLocked() bool { return s.held.isDue() && !isWithin(heartbeatAge, s.checkedAt) }
+func (s *shard) needsBeatLocked() bool {
+	return !s.held.beating && !isWithin(heartbeatAge, s.held.beatAt) && !isWithin(heartbeatAge, s.checkedAt)
+}
 
 // beatMastersLocked checks each master that has granted or renewed a lock, a second after its last check.
 func (t *Transport) beatMastersLocked() {
 	for _, s := range t.shards {
-		s.beatStrayLocked()
-		if s.held.key == "" || !s.needsBeatLocked() {
-			continue
+		// A heartbeat that is stuck on a silent master must not delay the handover.
+		if s.stray.key != "" && !isWithin(heartbeatAge, s.stray.beatAt) && !s.handOverLocked(&s.stray) {
+			s.beatStrayLocked()
 		}
-		key, owner := s.held.key, s.ownerLocked(s.held.key)
-		s.idleTicks = 0
-		if owner != s {
-			s.held.key, owner.held.key, owner.inherited = "", key, true
+		if s.held.key != "" && s.needsBeatLocked() && !s.handOverLocked(&s.held) {
+			s.beatLocked(s.held.key)
 		}
-		t.beatLocked(&owner.held, key)
 	}
 }
 
-// beatStrayLocked checks the master of the last redirected lock, or leaves that to the master's own shard.
+// handOverLocked reports whether the slot map names another shard for the key of w, which then checks its master. The
+// holders are told, and the checks of their locks reveal any further master to which keys have moved.
+func (s *shard) handOverLocked(w *watch) bool {
+	t, key := s.transport, w.key
+	s.idleTicks = 0
+	address := t.route.Load().addressFor(t.ctx, key)
+	if address == "" || address == s.address {
+		return false
+	}
+	owner := t.shardAtLocked(address)
+	w.key, w.beatAt = "", time.Now()
+	owner.held.key, owner.inherited = key, true
+	owner.beatLocked(key)
+	return true
+}
+
+// beatStrayLocked checks the master of the last redirected lock. That bypasses the queue of s, whose own master would
+// otherwise seem to be silent if that one is.
 func (s *shard) beatStrayLocked() {
-	key := s.stray.key
-	if key == "" {
+	if s.stray.beating {
 		return
 	}
-	if owner := s.ownerLocked(key); owner != s {
-		s.stray.key, owner.held.key = "", key
-	} else if s.stray.isDue() {
-		s.transport.beatLocked(&s.stray, key)
-	}
-}
-
-// ownerLocked returns the shard that the slot map names for key, or s if it names none.
-func (s *shard) ownerLocked(key string) *shard {
 	t := s.transport
-	if address := t.route.Load().addressFor(t.ctx, key); address != "" {
-		return t.shardAtLocked(address)
-	}
-	return s
-}
-
-// noteBeatLocked handles the answer of the master with the given period. It reports once that held keys have moved
-// there.
-func (s *shard) noteBeatLocked(b *beat, period *grace.Period, redirected bool) {
-	switch t := s.transport; {
-	case period == nil:
-	case b.watch != &s.stray:
-		if s.inherited || redirected && period != s.lastBeat {
-			t.Go(t.handler.Resharded)
+	b := &beat{watch: &s.stray, masters: t.cfg.Masters, key: s.stray.key}
+	s.stray.beating, s.stray.beatAt = true, time.Now()
+	pl := &pipeline{session: t.current, startedAt: time.Now(), commands: []pipelinedCommand{newCheck(b.key)}}
+	pl.ctx, pl.cancel = context.WithTimeout(pl.session.ctx, pl.session.timeout)
+	t.calls.Go(func() {
+		defer pl.cancel()
+		t.send(pl, pl.commands)
+		t.mu.Lock()
+		defer t.mu.UnlockAndRun()
+		check := &pl.commands[0]
+		b.Done(&check.result)
+		answered := t.current == pl.session && s.meetLocked(pl, check) != nil
+		stayed := !check.result.Redirected && t.route.Load().addressFor(t.ctx, b.key) == s.address
+		if answered && stayed && s.stray.key == b.key { // as after a migration that was aborted
+			s.stray.key, s.held.key = "", b.key
 		}
-		s.inherited, s.lastBeat = false, period
-	case !redirected && s.stray.key == b.key: // the slot has stayed, or has come back
-		s.stray.key, s.held.key = "", b.key
-	}
+	})
 }
 
-func (t *Transport) beatLocked(w *watch, key string) {
+// noteBeatLocked reports once that held keys have moved to the master with the given period.
+func (s *shard) noteBeatLocked(period *grace.Period, redirected bool) {
+	if period == nil {
+		return
+	}
+	if t := s.transport; s.inherited || redirected && period != s.lastBeat {
+		t.Go(t.handler.Resharded)
+	}
+	s.inherited, s.lastBeat = false, period
+}
+
+func (s *shard) beatLocked(key string) {
+	t, w := s.transport, &s.held
 	if !w.beating && t.SendLocked(&beat{w, t.cfg.Masters, key, t.cfg.Neighbor(key)}, link.Background) == nil {
 		w.beating, w.beatAt = true, time.Now()
 	}
