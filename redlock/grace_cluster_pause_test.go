@@ -52,12 +52,18 @@ func TestClusterGrace_Patching(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newClusterRig(t, kind)
-				grouped, hasty, resources := c.connected(), c.connected(), c.onEach("a")
+				inTurn, grouped, hasty, resources := c.connected(), c.connected(), c.connected(), c.onEach("a")
 				faketime.Advance(time.Minute)
 				each(c.Shards(), (*fakeredis.Shard).Failover)
 				faketime.Advance(10 * time.Minute)
 
 				start := time.Now()
+				for _, resource := range resources {
+					require.NoError(t, inTurn.Do(t.Context(), resource, noWork))
+				}
+				require.Between(t, "the waits for one after the other", time.Since(start), failoverGrace, 3*time.Second)
+
+				start = time.Now()
 				require.NoError(t, recipes.DoAll(t.Context(), grouped, resources,
 					func(context.Context, *recipes.Group) error { return nil }))
 				require.Between(t, "the wait for all", time.Since(start), failoverGrace, 3*time.Second)
