@@ -43,7 +43,6 @@ type Once struct {
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
-// A manager that has found the mark before its removal writes it back if that server is replaced in the same period.
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced. If the key holds
 // other data, Do leaves it alone and returns a *[redlock.ConfigError].

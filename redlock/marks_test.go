@@ -218,30 +218,64 @@ func TestMarks_Resharding(t *testing.T) {
 	}
 }
 
-// The failover of one shard does not bring back the mark that a Once has withdrawn from another.
+// withdrawMark returns the Once of a manager that has found the mark of a period, which another has then withdrawn.
+// That one has given up its wait after a failover of the lock's shard. The mark was on the home shard.
+func (c *clusterRig) withdrawMark() recipes.Once {
+	t := c.t
+	t.Helper()
+	name := c.nameOn(c.home, ":period")
+	first := recipes.Once{Manager: c.connected(), Name: name, Period: time.Hour}
+	second := first
+	second.Manager = c.connected()
+	faketime.Advance(time.Minute)
+	c.Owner(name).Failover()
+	gaveUp := make(chan error)
+	go func() {
+		_, err := first.Do(withTimeout(t, time.Second), noWork)
+		gaveUp <- err
+	}()
+	faketime.Advance(time.Second / 2)
+	ran, err := second.Do(t.Context(), noWork)
+	require.NoError(t, err)
+	require.Equal(t, "ran during the wait", ran, false)
+	require.ErrorContains(t, <-gaveUp, graceCause)
+	meetServer(t, second.Manager, name)
+	return second
+}
+
+// The mark that a Once has withdrawn comes back neither with the failover of another shard, nor with that of its own.
+func TestMarks_Withdrawn(t *testing.T) {
+	t.Parallel()
+	for _, ownShard := range []bool{false, true} {
+		t.Run(fmt.Sprint("own shard=", ownShard), func(t *testing.T) {
+			onClusters(t, func(t *testing.T, c *clusterRig) {
+				once := c.withdrawMark()
+				if ownShard {
+					c.home.Failover()
+					meetServer(t, once.Manager, slotTag)
+				}
+				ran, err := once.Do(t.Context(), noWork)
+				require.NoError(t, err)
+				require.Equal(t, "ran", ran, true)
+			})
+		})
+	}
+}
+
+// A new master gets its marks, and the other masters get none.
 func TestMarks_OtherShard(t *testing.T) {
 	t.Parallel()
 	onClusters(t, func(t *testing.T, c *clusterRig) {
-		name := c.nameOn(c.home, ":period")
-		first := recipes.Once{Manager: c.connected(), Name: name, Period: time.Hour}
-		second := first
-		second.Manager = c.connected()
+		m := c.connected()
+		for _, job := range []string{slotTag, otherTag} {
+			requireRun(t, m, job, true)
+			c.Owner(job).Master().Do("DEL", job+markSuffix)
+		}
 		faketime.Advance(time.Minute)
-		c.Owner(name).Failover()
-		gaveUp := make(chan error)
-		go func() {
-			_, err := first.Do(withTimeout(t, time.Second), noWork)
-			gaveUp <- err
-		}()
-		faketime.Advance(time.Second / 2)
-		ran, err := second.Do(t.Context(), noWork)
-		require.NoError(t, err)
-		require.Equal(t, "ran during the wait", ran, false)
-		require.ErrorContains(t, <-gaveUp, graceCause)
-		meetServer(t, second.Manager, name)
-		ran, err = second.Do(t.Context(), noWork)
-		require.NoError(t, err)
-		require.Equal(t, "ran", ran, true)
+		c.other.Failover()
+		meetServer(t, m, otherTag)
+		requireRun(t, m, otherTag, false)
+		requireRun(t, m, slotTag, true)
 	})
 }
 

@@ -18,8 +18,8 @@ func Is(key, token string) bool {
 	return namedByRecipe && strings.HasSuffix(token, " ("+Note+")") && !IsCleared(key, token) || IsGocron(key)
 }
 
-// Cleared returns the key which records that an operator has released the mark with the given key and token. No
-// manager writes that mark back.
+// Cleared returns the key which records that the mark with the given key and token has been released, so that its run
+// can start again. No manager writes that mark back.
 func Cleared(key, token string) string { return fmt.Sprintf("%s:cleared:%.16s", key, token) }
 
 // IsCleared reports whether a key that holds token is such a record.
