@@ -34,7 +34,7 @@ type restoration struct {
 	lacked   map[string]bool       // by resource
 }
 
-// restoreMarks starts the restoration for a new server of n, whose keys are those that it serves.
+// restoreMarks starts the restoration for a new server of n. serves reports whether a key belongs on that server.
 func (m *Manager) restoreMarks(n *node.Node, serves func(key string) bool) {
 	r := &restoration{
 		m: m, node: n, serves: serves, start: time.Now(),
