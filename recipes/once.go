@@ -43,6 +43,7 @@ type Once struct {
 //
 // If an error keeps fn from being called, Do removes the mark, so that a later trigger can run the period.
 // If the nodes are down or the manager has been closed, the mark can remain, and the error then names it.
+// In those two cases, a manager that has found the mark may also write it to a server that is replaced in that period.
 //
 // A mark that lasts longer than this period's is from an earlier, longer Period, and is replaced. If the key holds
 // other data, Do leaves it alone and returns a *[redlock.ConfigError].
@@ -86,7 +87,13 @@ func (o Once) Run(
 	if err != nil {
 		return false, err
 	}
+	marked := time.Now()
 	ran, err = o.run(ctx, k, start, mark, fn, opts)
+	// While this call waited for the run lock, another trigger may have found the mark with the lock free, and
+	// remembered it. A call that gives up at once, as for a bad argument, leaves no key.
+	if k.gaveUp.Sub(marked) >= retryDelay {
+		jobmark.NoteCleared(k.m, k.asJobMark(mark))
+	}
 	if !ran && failure.IsContended(err) {
 		return false, cmp.Or(ctx.Err(), blocked(o.Name))
 	}

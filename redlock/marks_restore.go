@@ -72,7 +72,7 @@ func (r *restoration) lookUp(marks []jobmark.Mark) (due map[jobmark.Mark]bool) {
 	lookups := make(map[jobmark.Mark]lookup)
 	for _, mark := range marks {
 		if key := r.m.cfg.KeyPrefix + mark.Resource; r.serves(key) {
-			// In this order, a release that has removed the mark has also left its record.
+			// In this order, a forced release that has removed the mark has also left its record.
 			lookups[mark] = lookup{r.send(node.Read(key, "")), r.send(node.Exists(jobmark.Cleared(key, mark.Token)))}
 		}
 	}

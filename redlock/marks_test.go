@@ -218,43 +218,56 @@ func TestMarks_Resharding(t *testing.T) {
 	}
 }
 
-// withdrawMark returns the Once of a manager that has found the mark of a period, which another has then withdrawn.
-// That one has given up its wait after a failover of the lock's shard. The mark was on the home shard.
-func (c *clusterRig) withdrawMark() recipes.Once {
-	t := c.t
-	t.Helper()
-	name := c.nameOn(c.home, ":period")
-	first := recipes.Once{Manager: c.connected(), Name: name, Period: time.Hour}
-	second := first
-	second.Manager = c.connected()
-	faketime.Advance(time.Minute)
-	c.Owner(name).Failover()
-	gaveUp := make(chan error)
-	go func() {
-		_, err := first.Do(withTimeout(t, time.Second), noWork)
-		gaveUp <- err
-	}()
-	faketime.Advance(time.Second / 2)
-	ran, err := second.Do(t.Context(), noWork)
-	require.NoError(t, err)
-	require.Equal(t, "ran during the wait", ran, false)
-	require.ErrorContains(t, <-gaveUp, graceCause)
-	meetServer(t, second.Manager, name)
-	return second
+// denyKey returns a function for OnCommand that denies the commands for a key, as an ACL does.
+func denyKey(key string) func(fakeredis.Command) fakeredis.Action {
+	return func(c fakeredis.Command) (a fakeredis.Action) {
+		if slices.Contains(c.Args, key) {
+			a.Reply = "-NOPERM No permissions to access a key\r\n"
+		}
+		return a
+	}
 }
 
-// The mark that a Once has withdrawn comes back neither with the failover of another shard, nor with that of its own.
-func TestMarks_Withdrawn(t *testing.T) {
+// A second manager finds the mark of a Once that waits for its lock after a failover. If that run does not start, the
+// mark comes back neither then, nor with a failover of its own shard.
+func TestMarks_NotStarted(t *testing.T) {
 	t.Parallel()
-	for _, ownShard := range []bool{false, true} {
-		t.Run(fmt.Sprint("own shard=", ownShard), func(t *testing.T) {
+	notStarted := func(context.Context, *redlock.Lock) error { return recipes.ErrNotStarted }
+	for name, end := range map[string]struct {
+		timeout time.Duration
+		denied  bool
+		want    error
+	}{
+		"timeout":       {time.Second, false, context.DeadlineExceeded},
+		"ErrNotStarted": {time.Minute, false, recipes.ErrNotStarted},
+		"denied":        {time.Minute, true, redlock.ErrNoQuorum},
+	} {
+		t.Run(name, func(t *testing.T) {
 			onClusters(t, func(t *testing.T, c *clusterRig) {
-				once := c.withdrawMark()
-				if ownShard {
-					c.home.Failover()
-					meetServer(t, once.Manager, slotTag)
+				job := c.nameOn(c.home, ":period")
+				first := recipes.Once{Manager: c.connected(), Name: job, Period: time.Hour}
+				second := first
+				second.Manager = c.connected()
+				faketime.Advance(time.Minute)
+				c.Owner(job).Failover()
+				ended := make(chan error)
+				go func() {
+					_, err := first.Do(withTimeout(t, end.timeout), notStarted)
+					ended <- err
+				}()
+				faketime.Advance(time.Second / 2)
+				ran, err := second.Do(t.Context(), noWork)
+				require.NoError(t, err)
+				require.Equal(t, "ran during the wait", ran, false)
+				if end.denied {
+					c.Owner(job).Master().OnCommand(denyKey(job))
 				}
-				ran, err := once.Do(t.Context(), noWork)
+				require.ErrorIs(t, <-ended, end.want)
+				c.Owner(job).Master().OnCommand(nil)
+				meetServer(t, second.Manager, job)
+				c.home.Failover()
+				meetServer(t, second.Manager, slotTag)
+				ran, err = second.Do(t.Context(), noWork)
 				require.NoError(t, err)
 				require.Equal(t, "ran", ran, true)
 			})
@@ -262,7 +275,8 @@ func TestMarks_Withdrawn(t *testing.T) {
 	}
 }
 
-// A new master gets its marks, and the other masters get none.
+// A new master gets its marks, and the other masters get none. Both marks are deleted, so a job is skipped only if its
+// mark was written back.
 func TestMarks_OtherShard(t *testing.T) {
 	t.Parallel()
 	onClusters(t, func(t *testing.T, c *clusterRig) {
