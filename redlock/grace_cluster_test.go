@@ -474,12 +474,7 @@ func TestClusterGrace_Errors(t *testing.T) {
 		held := c.mustLock(holder, slotTag+"a", longTTL)
 		countChecks(c.home.Master(), "ERR try again")
 		faketime.Advance(noticeTime)
-		c.home.Master().OnCommand(func(command fakeredis.Command) (a fakeredis.Action) {
-			if slices.Contains(command.Args, slotTag+"denied") {
-				a.Reply = "-NOPERM No permissions to access a key\r\n"
-			}
-			return a
-		})
+		c.home.Master().OnCommand(denyKey(slotTag + "denied"))
 		require.ErrorContains(t, holder.Do(t.Context(), slotTag+"denied", noWork), "NOPERM")
 		c.home.Master().StartEmpty()
 		c.requireLossFirst(held, rival)

@@ -218,16 +218,6 @@ func TestMarks_Resharding(t *testing.T) {
 	}
 }
 
-// denyKey returns a function for OnCommand that denies the commands for a key, as an ACL does.
-func denyKey(key string) func(fakeredis.Command) fakeredis.Action {
-	return func(c fakeredis.Command) (a fakeredis.Action) {
-		if slices.Contains(c.Args, key) {
-			a.Reply = "-NOPERM No permissions to access a key\r\n"
-		}
-		return a
-	}
-}
-
 // A second manager finds the mark of a Once that waits for its lock after a failover. If that run does not start, the
 // mark comes back neither then, nor with a failover of its own shard.
 func TestMarks_NotStarted(t *testing.T) {

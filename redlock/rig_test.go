@@ -424,6 +424,16 @@ func each[T any](items []T, f func(T)) {
 	}
 }
 
+// denyKey returns a function for OnCommand that denies the commands for a key, as an ACL does.
+func denyKey(key string) func(fakeredis.Command) fakeredis.Action {
+	return func(c fakeredis.Command) (a fakeredis.Action) {
+		if slices.Contains(c.Args, key) {
+			a.Reply = "-NOPERM No permissions to access a key\r\n"
+		}
+		return a
+	}
+}
+
 // when returns a function for OnCommand that applies an action to the commands whose name starts
 // with prefix. "EVAL" thus selects every script.
 func when(prefix string, a fakeredis.Action) func(fakeredis.Command) fakeredis.Action {
