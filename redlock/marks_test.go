@@ -227,10 +227,11 @@ func TestMarks_NotStarted(t *testing.T) {
 		timeout time.Duration
 		denied  bool
 		want    error
+		cause   string
 	}{
-		"timeout":       {time.Second, false, context.DeadlineExceeded},
-		"ErrNotStarted": {time.Minute, false, recipes.ErrNotStarted},
-		"denied":        {time.Minute, true, redlock.ErrNoQuorum},
+		"timeout":       {time.Second, false, context.DeadlineExceeded, graceCause},
+		"ErrNotStarted": {time.Minute, false, recipes.ErrNotStarted, "has not started"},
+		"denied":        {time.Minute, true, redlock.ErrNoQuorum, "NOPERM"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onClusters(t, func(t *testing.T, c *clusterRig) {
@@ -252,7 +253,9 @@ func TestMarks_NotStarted(t *testing.T) {
 				if end.denied {
 					c.Owner(job).Master().OnCommand(denyKey(job))
 				}
-				require.ErrorIs(t, <-ended, end.want)
+				err = <-ended
+				require.ErrorIs(t, err, end.want)
+				require.ErrorContains(t, err, end.cause)
 				c.Owner(job).Master().OnCommand(nil)
 				meetServer(t, second.Manager, job)
 				c.home.Failover()
