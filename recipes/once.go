@@ -92,7 +92,7 @@ func (o Once) Run(
 	// While this call waited for the run lock, another trigger may have found the mark with the lock free, and
 	// remembered it. A call that gives up at once, as for a bad argument, leaves no key.
 	if k.gaveUp.Sub(marked) >= retryDelay {
-		jobmark.NoteCleared(k.m, k.asJobMark(mark))
+		jobmark.SendCleared(k.m, k.asJobMark(mark))
 	}
 	if !ran && failure.IsContended(err) {
 		return false, cmp.Or(ctx.Err(), blocked(o.Name))

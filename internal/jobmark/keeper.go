@@ -6,12 +6,12 @@ import "time"
 type Keeper struct {
 	memory      Memory
 	checkTTL    func(time.Duration) error
-	noteCleared func(Mark)
+	sendCleared func(Mark)
 }
 
-// NewKeeper returns a keeper with an empty memory. Its arguments implement [CheckTTL] and [NoteCleared].
-func NewKeeper(checkTTL func(time.Duration) error, noteCleared func(Mark)) Keeper {
-	return Keeper{checkTTL: checkTTL, noteCleared: noteCleared}
+// NewKeeper returns a keeper with an empty memory. Its arguments implement [CheckTTL] and [SendCleared].
+func NewKeeper(checkTTL func(time.Duration) error, sendCleared func(Mark)) Keeper {
+	return Keeper{checkTTL: checkTTL, sendCleared: sendCleared}
 }
 
 func (k *Keeper) keeper() *Keeper { return k }
@@ -24,6 +24,6 @@ func MemoryOf(m manager) *Memory { return &m.keeper().memory }
 // CheckTTL returns the error with which a manager would reject ttl for a mark, or nil.
 func CheckTTL(m manager, ttl time.Duration) error { return m.keeper().checkTTL(ttl) }
 
-// NoteCleared writes the [Cleared] key of a mark whose run has not started, so that no manager writes the mark back.
+// SendCleared writes the [Cleared] key of a mark whose run has not started, so that no manager writes the mark back.
 // It does not wait for replies, because that key's shard may be the one that has failed.
-func NoteCleared(m manager, mark Mark) { m.keeper().noteCleared(mark) }
+func SendCleared(m manager, mark Mark) { m.keeper().sendCleared(mark) }
