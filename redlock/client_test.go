@@ -20,6 +20,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -536,5 +537,24 @@ func TestClient_PasswordAsUser(t *testing.T) {
 		err := r.newManager(onClient(r.newClient(redis.Options{Username: "sesame"}))).Ping(t.Context())
 		require.ErrorContains(t, err, "redis://:password@host")
 		require.Equal(t, "the error has the word", strings.Contains(err.Error(), "sesame"), false)
+	})
+}
+
+// A job finds its mark through a hook that rewrites only the keys of scripts, and without the permission for GETRANGE.
+func TestClient_HookForScripts(t *testing.T) {
+	t.Parallel()
+	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
+		m := kind.manager(r, r.net.DialContext, beforeEach(func(cmd redis.Cmder) {
+			if strings.HasPrefix(cmd.Name(), "eval") {
+				prefixKeys(cmd)
+			}
+		}))
+		each(r.nodes, func(n *fakeredis.Node) { n.Deny("getrange") })
+		for _, want := range []bool{true, false} {
+			ran, err := recipes.Job{Manager: m, Name: "job", AtLeastOnce: true}.RunKey(t.Context(), "key", noWork)
+			require.NoError(t, err)
+			require.Equal(t, "ran", ran, want)
+		}
+		r.requireKeys("app:job"+markSuffix, 3)
 	})
 }

@@ -13,6 +13,7 @@ var (
 	admitScript   = link.NewScript(scripts.Admit)
 	batchScript   = link.NewScript(scripts.Batch)
 	confirmScript = link.NewScript(scripts.Confirm)
+	existsScript  = link.NewScript(scripts.Exists)
 	extendScript  = link.NewScript(scripts.Extend)
 	lookScript    = link.NewScript(scripts.Look)
 	pingScript    = link.NewScript(scripts.Ping)
@@ -27,8 +28,8 @@ var (
 
 	// preloaded leaves out those that no round of an exclusive lock needs, to stay within TCP's initial window.
 	preloaded = link.NewScriptSet(
-		acquireScript, batchScript, confirmScript, extendScript, lookScript, pingScript, queueScript, releaseScript,
-		repairScript, retireScript, setScript, surveyScript,
+		acquireScript, batchScript, confirmScript, existsScript, extendScript, lookScript, pingScript, queueScript,
+		releaseScript, repairScript, retireScript, setScript, surveyScript,
 	)
 )
 
@@ -86,6 +87,9 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 		}
 		return link.Request{Script: lookScript, Args: append(buf, "1", op.key, rewriteToken), Replicate: rewriteToken != ""}
 	case opExists:
+		if n.cfg.Settings.Client != nil {
+			return link.Request{Script: existsScript, Args: append(buf, "1", op.key, "")}
+		}
 		return link.Request{Args: append(buf, "EXISTS", op.key)}
 	case opJoin, opLeave:
 		return link.Request{Script: queueScript, Args: n.queueArgs(buf, op.args)}
@@ -128,11 +132,8 @@ func (n *Node) appendChannel(buf []string, op *Op) []string {
 
 // variant returns the kind of command that performs an operation on the current server.
 func (n *Node) variant(kind opKind) opKind {
-	switch {
-	case kind == opSet && !n.setWithGet:
+	if kind == opSet && !n.setWithGet {
 		return opSetByScript
-	case kind == opExists && n.mayReadReplicas:
-		return opRead // scripts always run on the master
 	}
 	return kind
 }

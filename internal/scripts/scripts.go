@@ -17,6 +17,7 @@ var (
 	Admit    = read("guard.lua") + read("admit.lua")
 	Batch    = read("batch.lua")
 	Confirm  = read("confirm.lua")
+	Exists   = read("replica.lua") + read("exists.lua")
 	Extend   = read("guard.lua") + read("replica.lua") + read("extend.lua")
 	Identify = read("identify.lua")
 	Look     = read("replica.lua") + read("look.lua")
@@ -33,8 +34,8 @@ var (
 
 // All lists the scripts.
 var All = []string{
-	Acquire, Admit, Batch, Confirm, Extend, Identify, Look, Ping, Queue, Reader, Release, Repair, Retire, Set, Survey,
-	Waiters,
+	Acquire, Admit, Batch, Confirm, Exists, Extend, Identify, Look, Ping, Queue, Reader, Release, Repair, Retire, Set,
+	Survey, Waiters,
 }
 
 // read returns a file without its comment lines, which a handshake would otherwise send to the server.
