@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -254,5 +256,89 @@ func TestAtLeastOnce_Memory(t *testing.T) {
 		wantStart(t, false)(invoices.RunKey(ctx, "january", fail))
 		wantStart(t, false)(repeatable(m).Run(ctx, fail))
 		require.Equal(t, "marks", len(n.nodes[0].Keys()), 2)
+	})
+}
+
+// failUntil starts a run that fails at the given time, and returns when it has the lock.
+func failUntil(t *testing.T, job recipes.Job, end time.Time) {
+	done := background(func() error {
+		return errOf(job.Run(t.Context(), func(context.Context, *redlock.Lock) error {
+			faketime.Sleep(time.Until(end))
+			return errJob
+		}))
+	})
+	t.Cleanup(func() { require.ErrorIs(t, <-done, errJob) })
+	faketime.Sleep(time.Second)
+}
+
+// A call of Run that gets the lock after its period counts for the current one, and skips it if it has finished. A
+// call of RunAt counts for its own.
+func TestAtLeastOnce_Late(t *testing.T) {
+	for name, c := range map[string]struct{ runAt, nextFinished, ran, firstLeft, nextLeft bool }{
+		"Run":           {ran: true, firstLeft: true},
+		"next finished": {nextFinished: true, firstLeft: true},
+		"RunAt":         {runAt: true, ran: true, nextLeft: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, func(t *testing.T, n *network) {
+				ctx, first, next := t.Context(), time.Now(), time.Now().Add(time.Minute)
+				job := recipes.Job{Manager: n.manager(), Name: "job", Period: time.Minute, AtLeastOnce: true}
+				if c.nextFinished {
+					wantStart(t, true)(job.RunAt(ctx, next, work(0)))
+				}
+				faketime.Sleep(50 * time.Second)
+				failUntil(t, job, next.Add(time.Second))
+				job.Manager = n.manager()
+				if c.runAt {
+					wantStart(t, c.ran)(job.RunAt(ctx, first, work(0)))
+				} else {
+					wantStart(t, c.ran)(job.Run(ctx, work(0)))
+				}
+				wantStart(t, c.firstLeft)(job.RunAt(ctx, first, work(0)))
+				wantStart(t, c.nextLeft)(job.RunAt(ctx, next, work(0)))
+			})
+		})
+	}
+}
+
+// If only the first of three machines fails, and each time just after the end of a period, the others finish the job.
+// No call waits for longer than it may.
+func TestAtLeastOnce_OneMachineFails(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		const periods, wait = 5, 70 * time.Second
+		var finished [periods + 1]atomic.Int32
+		var machines sync.WaitGroup
+		start := time.Now()
+		for i := range 3 {
+			job := recipes.Job{Manager: n.manager(), Name: "job", Period: time.Minute, AtLeastOnce: true}
+			machines.Go(func() {
+				for faketime.Sleep(time.Duration(i) * time.Second); time.Since(start) < periods*time.Minute; {
+					called, waited := time.Now(), time.Duration(0)
+					ran, _ := job.Run(t.Context(), func(context.Context, *redlock.Lock) error {
+						waited = time.Since(called)
+						if i == 0 {
+							faketime.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute + time.Second)))
+							return errJob
+						}
+						finished[time.Since(start)/time.Minute].Add(1)
+						return nil
+					}, redlock.WithWait(wait))
+					if !ran {
+						waited = time.Since(called)
+						faketime.Sleep(5 * time.Second)
+					}
+					if waited > wait {
+						t.Errorf("a call has waited for %v, want %v at most", waited, wait)
+					}
+				}
+			})
+		}
+		machines.Wait()
+		total := int32(0)
+		for i := range finished {
+			require.Between(t, fmt.Sprint("runs for period ", i), finished[i].Load(), 0, 1)
+			total += finished[i].Load()
+		}
+		require.Between(t, "finished periods", total, periods/2, periods)
 	})
 }

@@ -24,14 +24,13 @@ const (
 )
 
 // A trigger is one call for one identity. Only the holder of the run lock sets the mark: immediately
-// before it starts the run, or with atLeastOnce when the run has succeeded.
+// before it starts the run, or with AtLeastOnce when the run has succeeded.
 type trigger struct {
-	lock    *runLock
-	marker  *marker
-	markTTL func() (time.Duration, error)
-	fn      func(context.Context, *redlock.Lock) error
-
-	atLeastOnce bool
+	job    Job
+	id     identity
+	fn     func(context.Context, *redlock.Lock) error
+	lock   *runLock
+	marker *marker
 
 	ran, ranElsewhere bool // ran means that fn was called
 }
@@ -108,17 +107,29 @@ func (t *trigger) checkMark(ctx context.Context) (err error) {
 
 // runOnce runs the job under the run lock, unless it has a mark.
 func (t *trigger) runOnce(ctx context.Context, lock *redlock.Lock) error {
-	ttl, err := t.markTTL()
+	t.catchUp()
+	ttl, err := t.job.markTTL(t.id)
 	if err != nil {
 		return err
 	}
 	if bad, rejected := ttlError(jobmark.CheckTTL(t.marker.m, ttl)); rejected {
 		return invalid("Retention", "%v is not a usable TTL (%s: %s)", ttl.Round(time.Second), bad.Field, bad.Msg)
 	}
-	if t.atLeastOnce {
+	if t.job.AtLeastOnce {
 		return t.runAndMark(ctx, lock, ttl)
 	}
 	return t.markAndRun(ctx, lock, ttl)
+}
+
+// catchUp makes a late call of Run with AtLeastOnce count for the current period. Its function would otherwise do that
+// period's work, and mark the one that has failed. The call keeps its lock, because giving it up would leave every run
+// to the machine that has just failed.
+func (t *trigger) catchUp() {
+	current := time.Now().Truncate(t.job.Period).UTC()
+	if t.id.byClock && t.job.AtLeastOnce && current.After(t.id.start) {
+		t.id.start = current
+		t.marker.resource = t.job.markName(t.id)
+	}
 }
 
 func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock, ttl time.Duration) error {
@@ -165,7 +176,7 @@ func (t *trigger) markFinished(ctx context.Context, ttl time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	for {
-		if left, err := t.markTTL(); err == nil { // else the run has outlasted its retention
+		if left, err := t.job.markTTL(t.id); err == nil { // else the run has outlasted its retention
 			ttl = left
 		}
 		mark, err := t.marker.acquire(ctx, ttl)
