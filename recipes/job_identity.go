@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/redlock-go/redlock/internal/jobmark"
@@ -39,11 +40,22 @@ func (j Job) markName(id identity) string {
 
 // series returns the runs of which a manager remembers the latest mark.
 func (j Job) series(id identity) jobmark.Job {
-	series := jobmark.Job{Name: j.Name + ":run:" + j.Period.String(), Periodic: j.Period > 0}
+	series := jobmark.Job{Name: j.Name + ":run:" + j.Period.String(), Kind: jobmark.Sporadic}
 	if id.key != "" {
 		series.Name = j.Name + ":run:key"
 	}
+	switch {
+	case j.Period > 0:
+		series.Kind = jobmark.Periodic
+	case j.isMessage(id):
+		series.Kind = jobmark.Message
+	}
 	return series
+}
+
+// isMessage reports whether a run is that of a message, as [Job.RunKey] defines it.
+func (j Job) isMessage(id identity) bool {
+	return id.key != "" && j.Period == 0 && strings.Contains(j.Name, id.key)
 }
 
 // markTTL returns the TTL for a mark that is set now, or an error if the run cannot be remembered.

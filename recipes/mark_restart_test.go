@@ -171,3 +171,30 @@ func TestMark_MemoryLimit(t *testing.T) {
 		}
 	})
 }
+
+// Messages displace only each other from the manager's memory, and make room for any other run.
+func TestMark_MessagesYield(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		n.nodes = n.nodes[:1]
+		n.nodes[0].SetDelay(0, 0) // the node visits every key whenever time has passed
+		ctx, m := t.Context(), n.manager()
+		monthly := func(i int) recipes.Job { return recipes.Job{Manager: m, Name: fmt.Sprint("invoices:", i)} }
+		message := func(i int, fn job) (bool, error) {
+			id := fmt.Sprint("evt_", i)
+			return recipes.Job{Manager: m, Name: "webhook:" + id}.RunKey(ctx, id, fn)
+		}
+		const jobs, messages = 100, 1500
+		for i := range messages {
+			if i%(messages/jobs) == 0 {
+				wantStart(t, true)(monthly(i/(messages/jobs)).RunKey(ctx, "january", work(0)))
+			}
+			wantStart(t, true)(message(i, work(0)))
+		}
+		n.restartEmpty()
+		for i := range jobs {
+			wantStart(t, false)(monthly(i).RunKey(ctx, "january", fail))
+		}
+		wantStart(t, false)(message(messages-1, fail))
+		require.Equal(t, "marks", len(n.nodes[0].Keys()), 1024)
+	})
+}

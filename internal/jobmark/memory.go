@@ -11,9 +11,19 @@ const maxJobs = 1024
 
 // A Job is a series of runs.
 type Job struct {
-	Name     string
-	Periodic bool
+	Name string
+	Kind Kind
 }
+
+// A Kind ranks the jobs when a [Memory] is full. A job displaces those of its own and of lower kinds, but no periodic one.
+type Kind int
+
+// The kinds of job.
+const (
+	Message  Kind = iota // it has no period, and its name contains its key, so it has no other run
+	Sporadic             // any other job without a period
+	Periodic
+)
 
 // A Mark is the record of one run.
 type Mark struct {
@@ -33,7 +43,7 @@ type Memory struct {
 }
 
 // Remember replaces the mark of job, unless mark is no news, such as that of a backfill. If there are too many jobs,
-// an expired mark or a job without a period makes room.
+// an expired mark makes room, or else one of the lowest [Kind].
 func (m *Memory) Remember(job Job, mark Mark) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -47,16 +57,23 @@ func (m *Memory) Remember(job Job, mark Mark) {
 	if now := time.Now(); len(m.marks) == maxJobs {
 		maps.DeleteFunc(m.marks, func(_ Job, known Mark) bool { return now.After(known.Until) })
 	}
-	for other := range m.marks {
-		if len(m.marks) < maxJobs {
-			break
-		}
-		if !other.Periodic {
-			delete(m.marks, other)
-		}
+	for kind := range min(job.Kind, Sporadic) + 1 {
+		m.makeRoomLocked(kind)
 	}
 	if len(m.marks) < maxJobs {
 		m.marks[job] = mark
+	}
+}
+
+// makeRoomLocked forgets one job of the given kind if the memory is full.
+func (m *Memory) makeRoomLocked(kind Kind) {
+	for job := range m.marks {
+		if len(m.marks) < maxJobs {
+			return
+		}
+		if job.Kind == kind {
+			delete(m.marks, job)
+		}
 	}
 }
 
