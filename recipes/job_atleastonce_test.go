@@ -342,3 +342,17 @@ func TestAtLeastOnce_OneMachineFails(t *testing.T) {
 		require.Between(t, "finished periods", total, periods/2, periods)
 	})
 }
+
+// A given wait is not raised to a second.
+func TestAtLeastOnce_ShortWait(t *testing.T) {
+	for _, wait := range []time.Duration{0, 200 * time.Millisecond} {
+		onBothTransports(t, func(t *testing.T, n *network) {
+			n.hold("job")
+			job := repeatable(n.manager())
+			require.NoError(t, job.Manager.Ping(t.Context()))
+			start := time.Now()
+			require.ErrorIs(t, errOf(job.Run(t.Context(), fail, redlock.WithWait(wait))), recipes.ErrBlocked)
+			require.Between(t, "the wait", time.Since(start), wait, wait+20*roundTrip)
+		})
+	}
+}

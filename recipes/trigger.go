@@ -16,6 +16,9 @@ const (
 	// minJobWait lets a caller with the same run set its mark, so that it is not taken for an earlier run.
 	minJobWait = time.Second
 
+	// failoverWait outlasts the failover of a hosted primary, and that of Sentinel with its default timeout.
+	failoverWait = time.Minute
+
 	minMarkPoll = 10 * time.Millisecond
 	maxMarkPoll = time.Second
 
@@ -46,13 +49,21 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 		return err
 	}
 	wait, given := redlock.WaitLimit(opts...)
+	deadline := start.Add(wait)
 	if !given {
 		wait = t.lock.crashWait(ctx)
-		start = time.Now()
+		deadline = time.Now().Add(wait)
 	}
-	deadline := start.Add(wait)
-	for left := max(time.Until(deadline), minJobWait); ; left = time.Until(deadline) {
+	left := time.Until(deadline)
+	if !given || !t.job.AtLeastOnce { // with AtLeastOnce, no mark follows the start of a run
+		left = max(left, minJobWait)
+	}
+	for ; ; left = time.Until(deadline) {
 		err = t.await(ctx, left)
+		noQuorum := errors.Is(err, redlock.ErrNoQuorum) && !failure.IsContended(err)
+		if end := t.endOfFailoverWait(start); !given && noQuorum && end.After(deadline) {
+			deadline = end
+		}
 		if !t.mayRetry(ctx, err) || time.Until(deadline) <= retryDelay || !pause(ctx, retryDelay) {
 			break
 		}
@@ -61,6 +72,19 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 		return cmp.Or(t.checkMark(ctx), blocked(t.lock.name))
 	}
 	return err
+}
+
+// endOfFailoverWait returns until when a call that began at start waits for a quorum by default, if that is later than
+// the end of its usual wait. A message is delivered again, and a short period soon has another trigger.
+func (t *trigger) endOfFailoverWait(start time.Time) time.Time {
+	end, period := start.Add(failoverWait), t.job.Period
+	switch periodEnd := t.id.start.Add(period); {
+	case t.job.isMessage(t.id), period > 0 && period < failoverWait:
+		return start
+	case t.id.byClock && periodEnd.Before(end):
+		return periodEnd
+	}
+	return end
 }
 
 func (t *trigger) mayRetry(ctx context.Context, err error) bool {
