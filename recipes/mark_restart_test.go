@@ -198,3 +198,21 @@ func TestMark_MessagesYield(t *testing.T) {
 		require.Equal(t, "marks", len(n.nodes[0].Keys()), 1024)
 	})
 }
+
+// The mark of a Once that gives up at once does not come back, although another trigger has found it before the run
+// lock was acquired.
+func TestMark_OnceGivesUp(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		ctx, witness := t.Context(), every(day, n.manager())
+		once := every(day, n.manager())
+		require.NoError(t, witness.Manager.Ping(ctx))
+		once.MarkManager = n.start(redlock.Config{}, redlock.WithHooks(redlock.Hooks{
+			Acquired: func(redlock.LockEvent) { wantStart(t, false)(witness.Do(ctx, fail)) },
+		})).m
+		require.ErrorIs(t, errOf(once.Do(ctx, notStarted)), recipes.ErrNotStarted)
+		faketime.Sleep(time.Second)
+		n.each((*fakeredis.Node).Start)
+		require.NoError(t, witness.Manager.Do(ctx, "a", work(0)))
+		wantStart(t, true)(witness.Do(ctx, work(0)))
+	})
+}

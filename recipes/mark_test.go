@@ -48,7 +48,11 @@ func TestMark_OutlastsGuard(t *testing.T) {
 			simulateEach(t, triggers, func(t *testing.T, n *network, run trigger) {
 				m := n.admitted(cfg)
 				require.ErrorIs(t, errOf(run(t.Context(), m, nil, notStarted)), recipes.ErrNotStarted)
-				n.wantKeys("redlock:{fence}")
+				faketime.Sleep(5 * roundTrip)
+				isRecord := func(key string) bool { return strings.HasPrefix(key, "job:period:cleared:") }
+				n.each(func(node *fakeredis.Node) {
+					require.Equal(t, "keys", strings.Join(slices.DeleteFunc(node.Keys(), isRecord), " "), "redlock:{fence}")
+				})
 				wantStart(t, true)(run(t.Context(), m, nil, work(time.Minute)))
 				faketime.Sleep(time.Minute)
 				wantStart(t, false)(run(t.Context(), n.start(cfg).m, nil, fail))

@@ -26,9 +26,7 @@ const (
 func Classify(err error) Class {
 	votes, voted := errors.AsType[*redlock.QuorumError](err)
 	if !voted {
-		// Beside ErrNoQuorum, a ConfigError is that of a minority. For a majority, there would be votes.
-		badArgument := errors.As(err, new(*redlock.ConfigError)) && !errors.Is(err, redlock.ErrNoQuorum)
-		if badArgument || errors.Is(err, redlock.ErrClosed) {
+		if IsBadArgument(err) || errors.Is(err, redlock.ErrClosed) {
 			return Permanent
 		}
 		return Transient
@@ -50,6 +48,11 @@ func Classify(err error) Class {
 		return Suspect
 	}
 	return Transient
+}
+
+// IsBadArgument reports whether a call has rejected an argument. Beside ErrNoQuorum, a ConfigError is that of a node.
+func IsBadArgument(err error) bool {
+	return errors.As(err, new(*redlock.ConfigError)) && !errors.Is(err, redlock.ErrNoQuorum)
 }
 
 // namesNodeSetting reports whether a node's error is about one of its settings, such as nodes[0].password.
