@@ -3,6 +3,8 @@ package recipes_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -215,4 +217,34 @@ func TestMark_OnceGivesUp(t *testing.T) {
 		require.NoError(t, witness.Manager.Do(ctx, "a", work(0)))
 		wantStart(t, true)(witness.Do(ctx, work(0)))
 	})
+}
+
+// Without INFO there is no grace period, but a trigger still does not overtake the mark that its manager writes back.
+func TestMark_RestartWithoutInfo(t *testing.T) {
+	all := maps.Clone(triggers)
+	all["AtLeastOnce"] = func(ctx context.Context, m, _ *redlock.Manager, fn job) (bool, error) {
+		return repeatable(m).Run(ctx, fn)
+	}
+	for name, run := range all {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, func(t *testing.T, n *network) {
+				n.each(func(node *fakeredis.Node) { node.Deny("info") })
+				ctx, m := t.Context(), n.start(redlock.Config{}, redlock.WithLogger(slog.New(slog.DiscardHandler))).m
+				wantStart(t, true)(run(ctx, m, nil, work(0)))
+				n.each((*fakeredis.Node).Kill)
+				require.ErrorIs(t, m.Ping(ctx), redlock.ErrNoQuorum)
+				n.each(func(node *fakeredis.Node) {
+					node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+						if strings.Contains(fmt.Sprint(c.Args), ":cleared:") {
+							a.Reply = "-ERR try again\r\n" // that delays the write-back for a second
+						}
+						return a
+					})
+					node.StartEmpty()
+				})
+				require.Eventually(t, func() error { return m.Ping(ctx) }) // a Once does not wait through an outage
+				wantStart(t, false)(run(ctx, m, nil, fail))
+			})
+		})
+	}
 }

@@ -179,6 +179,7 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock, ttl time.D
 }
 
 func (t *trigger) runAndMark(ctx context.Context, lock *redlock.Lock, ttl time.Duration) error {
+	t.marker.awaitRestoration(ctx)
 	if err := t.checkMark(ctx); err != nil || t.ranElsewhere {
 		return err
 	}

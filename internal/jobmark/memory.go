@@ -3,6 +3,7 @@ package jobmark
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -40,6 +41,27 @@ func (m Mark) supersedes(known Mark) bool {
 type Memory struct {
 	mu    sync.Mutex
 	marks map[Job]Mark // guarded by mu
+
+	restorations atomic.Int32 // in progress
+}
+
+// RestoreTime is how long a mark is retried that a new server has not taken. It lasts for a grace period, because the
+// voided acquire of a rival can occupy a key for a moment.
+const RestoreTime = 3 * time.Second
+
+// BeginRestoration records that the marks are being written to a new server, until end is called.
+func (m *Memory) BeginRestoration() (end func()) {
+	m.restorations.Add(1)
+	return func() { m.restorations.Add(-1) }
+}
+
+// IsRestoring reports whether the mark of job is that of resource, and may be on its way to a new server.
+func (m *Memory) IsRestoring(job Job, resource string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	known := m.marks[job]
+	unexpired := time.Now().Before(known.Until) // all periods of a Once have the same resource
+	return m.restorations.Load() > 0 && known.Resource == resource && unexpired
 }
 
 // Remember replaces the mark of job, unless mark is no news, such as that of a backfill. If there are too many jobs,
