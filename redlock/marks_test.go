@@ -45,6 +45,20 @@ func (c *clusterRig) nameOn(shard *fakeredis.Shard, suffix string) string {
 	}
 }
 
+// runWithRecordApart runs jobs until one has its mark on the home shard, and the record of its release would be on the
+// other. It returns that job's name.
+func (c *clusterRig) runWithRecordApart(m *redlock.Manager) string {
+	c.t.Helper()
+	for i := 0; ; i++ {
+		name := fmt.Sprint("job", i)
+		requireRun(c.t, m, name, true)
+		token := c.home.Master().Get(name + markSuffix)
+		if token != "" && c.Owner(name+markSuffix+":cleared:"+token[:16]) == c.other {
+			return name
+		}
+	}
+}
+
 // keptData are the ways in which a new server has the data of the old one.
 var keptData = map[string]func(*fakeredis.Node){
 	"restart": (*fakeredis.Node).Start,
@@ -166,15 +180,7 @@ func TestMarks_ClearedUnavailable(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onClusters(t, func(t *testing.T, c *clusterRig) {
 				m := c.connected()
-				var job string // whose record is on another shard than its mark
-				for i := 0; job == ""; i++ {
-					name := fmt.Sprint("job", i)
-					requireRun(t, m, name, true)
-					if token := c.home.Master().Get(name + markSuffix); token != "" &&
-						c.Owner(name+markSuffix+":cleared:"+token[:16]) == c.other {
-						job = name
-					}
-				}
+				job := c.runWithRecordApart(m)
 				faketime.Advance(time.Second)
 				c.other.Master().OnCommand(onCleared(fault))
 				defer c.other.Master().OnCommand(nil)
@@ -372,4 +378,75 @@ func TestMarks_Log(t *testing.T) {
 		const want = `lacked the marks of jobs" node=10.0.0.1:6379 count=5 marks="[a:run:key b:run:key c:run:key]"`
 		require.Equal(t, want+" is in "+log.String(), strings.Contains(log.String(), want), true)
 	})
+}
+
+// A released mark does not come back while two nodes of a quorum restart empty in turn, even if the third answers only
+// after the mark was written.
+func TestMarks_ReleasedOnQuorum(t *testing.T) {
+	t.Parallel()
+	for _, silence := range []time.Duration{0, 40 * time.Second} {
+		t.Run(fmt.Sprint("silence=", silence), func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				requireRun(t, r.Manager, "job", true)
+				require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+				if silence > 0 {
+					r.nodes[2].OnCommand(onCleared(clearedFaults["refused"]))
+				}
+				r.nodes[0].StartEmpty()
+				if silence > 0 {
+					r.nodes[1].FlushAll()
+				}
+				meetServer(t, r.Manager, "a")
+				r.nodes[1].StartEmpty()
+				meetServer(t, r.Manager, "a")
+				if silence > 0 {
+					r.requireKeys("job"+markSuffix, 2)
+					faketime.Advance(silence)
+					r.nodes[2].OnCommand(nil)
+					faketime.Advance(2 * time.Second)
+				}
+				r.requireKeys("job"+markSuffix, 0)
+				requireRun(t, r.Manager, "job", true)
+			})
+		})
+	}
+}
+
+// A released mark does not come back while the masters of a cluster restart one after the other with their data.
+func TestMarks_ReleasedOnCluster(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		m := c.connected()
+		job := c.runWithRecordApart(m)
+		require.NoError(t, c.newManager().ForceUnlock(t.Context(), job+markSuffix))
+		c.other.Master().Kill()
+		c.home.Master().Start()
+		meetServer(t, m, slotTag)
+		require.Equal(t, "the mark is back without its record", c.home.Master().Exists(job+markSuffix), true)
+		c.other.Master().Start()
+		faketime.Advance(5 * time.Second)
+		requireRun(t, m, job, true)
+	})
+}
+
+// A mark that nobody has released survives an empty restart beside a node that does not answer.
+func TestMarks_DeadNode(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]func(*fakeredis.Node){
+		"dead": (*fakeredis.Node).Kill, "frozen": (*fakeredis.Node).Pause,
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+				requireRun(t, r.Manager, "job", true)
+				fault(r.nodes[2])
+				each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
+				requireRun(t, r.Manager, "job", false)
+				faketime.Advance(2 * time.Minute)
+				r.requireKeys("job"+markSuffix, 3)
+				r.clearFaults(2)
+				faketime.Advance(time.Minute)
+				requireRun(t, r.newManager(r.config), "job", false)
+			})
+		})
+	}
 }

@@ -110,6 +110,41 @@ func TestMark_Released(t *testing.T) {
 	}
 }
 
+// A released mark stays released while the masters of a cluster restart with their data. The master of the record is
+// still down when that of the mark returns. The default timeouts must suffice, so the test runs alone.
+func TestMark_ReleasedOnCluster(t *testing.T) {
+	member := servers.Options{Durable: true, Config: []string{"cluster-require-full-coverage no"}}
+	onClusterSites(t, servers.ClusterOptions{NoReplicas: true, Member: member}, func(t *testing.T, c clusterSite) {
+		m, ofMark, ofRecord := c.manager(), c.Masters[0], c.Masters[1]
+		var job string
+		for i, apart := 0, false; !apart; i++ {
+			job = fmt.Sprint("job", i)
+			triggerJob(t, m, job, true)
+			token := ofMark.Client.Get(t.Context(), job+":run:key").Val()
+			apart = token != "" && c.Master(t, job+":run:key:cleared:"+token[:16]) == ofRecord
+		}
+		mark, operator := job+":run:key", c.manager()
+		require.NoError(t, retryNoQuorum(t, func(ctx context.Context) error { return operator.ForceUnlock(ctx, mark) }))
+
+		c.AwaitRestartable(t, ofMark)
+		c.AwaitRestartable(t, ofRecord)
+		ofRecord.Kill(t)
+		ofMark.Restart(t)
+		require.Eventually(t, func() error { // a call finds the new master
+			_ = cycle(t.Context(), m, shardTags[0])
+			return ofMark.Client.Get(t.Context(), mark).Err()
+		})
+		ofRecord.Restart(t)
+		require.Eventually(t, func() error {
+			if keys, err := ofMark.Client.Exists(t.Context(), mark).Result(); err != nil || keys > 0 {
+				return fmt.Errorf("EXISTS of the mark = %d, %w; want 0", keys, err)
+			}
+			return nil
+		})
+		triggerJob(t, m, job, true)
+	})
+}
+
 // triggerJob requires that a trigger succeeds, and runs the job if and only if want is set.
 func triggerJob(t *testing.T, m *redlock.Manager, name string, want bool) {
 	t.Helper()
