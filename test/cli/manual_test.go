@@ -64,7 +64,7 @@ func TestManual_Crontab(t *testing.T) {
 	})
 }
 
-// The manual's line with --at-least-once repeats a script until it has succeeded.
+// The manual's line with --at-least-once repeats a script until it has succeeded, and ends one that ignores SIGTERM.
 func TestManual_CrontabAtLeastOnce(t *testing.T) {
 	if exec.CommandContext(t.Context(), "timeout", "-v", "1m", "true").Run() != nil {
 		t.Skip("this test needs the timeout of GNU coreutils")
@@ -76,8 +76,12 @@ func TestManual_CrontabAtLeastOnce(t *testing.T) {
 	b := newBed(t, 1)
 	b.write("redlock.yaml", fmt.Sprintf("nodes: %q\n", b.nodes))
 	b.write("date", "#!/bin/sh\necho 2026-01-31") // the real one can change during the test
-	b.write("line", "PATH=$PWD:$PATH\n"+
-		strings.NewReplacer("/usr/local/bin/", "", "/etc/", "", "/opt/", "./").Replace(string(match[1])))
+	line := "PATH=$PWD:$PATH\n" +
+		strings.NewReplacer("/usr/local/bin/", "", "/etc/", "", "/opt/", "./").Replace(string(match[1]))
+	b.write("line", line)
+	b.write("impatient", strings.NewReplacer("1m", "0.1", "2h", "0.5").Replace(line)+" || echo failed")
+	b.write("backup.sh", "#!/bin/sh\ntrap '' TERM\nexec sleep 3600")
+	b.run("sh impatient", 0, "sending signal TERM", "failed")
 	b.write("backup.sh", "#!/bin/sh\nexit 3")
 	b.run("sh line", 3)
 	b.write("backup.sh", "#!/bin/sh\necho saved")

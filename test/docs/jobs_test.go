@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
@@ -114,4 +115,22 @@ func TestMessages_ConsumerCrashes(t *testing.T) {
 			require.Equal(t, "completed once", msg.completions.Load() == 1, wantHandled)
 		})
 	}
+}
+
+// With the snippet's wait, the redeliveries of a message that hangs leave a worker free for the others.
+func TestMessages_HungJob(t *testing.T) {
+	t.Parallel()
+	snippet := section(t, "docs/jobs.md", "Messages").Text
+	require.Equal(t, "the snippet is as tested", strings.Contains(snippet, "WithWait(100 * time.Millisecond)"), true)
+	synctest.Test(t, func(t *testing.T) {
+		q := redlocktest.New(t, 1)
+		hung, err := newConsumer(t, q).TryLock(t.Context(), "webhook:1", redlock.WithAutoRenew())
+		require.NoError(t, err)
+		job := recipes.Job{Manager: newConsumer(t, q), Name: hung.Resource(), AtLeastOnce: true, Retention: time.Hour}
+		start := time.Now()
+		_, err = job.RunKey(t.Context(), "1", func(context.Context, *redlock.Lock) error { return nil },
+			redlock.WithWait(100*time.Millisecond))
+		require.ErrorIs(t, err, recipes.ErrBlocked)
+		require.Between(t, "the time of a redelivery", time.Since(start), 0, 110*time.Millisecond)
+	})
 }
