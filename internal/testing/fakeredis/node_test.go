@@ -2,10 +2,12 @@ package fakeredis
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
@@ -147,6 +149,27 @@ func TestNode_Demote(t *testing.T) {
 			n.SetRole("master")
 		}
 	})
+}
+
+// A denied INFO also fails inside the library's scripts, which the node runs itself.
+func TestNode_DenyInScript(t *testing.T) {
+	for name, deny := range map[string]func(*Node){
+		"Deny":   func(n *Node) { n.Deny("info") },
+		"SetACL": func(n *Node) { n.SetACL("+eval", "~*") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, n *Node) {
+				c := connect(t, n)
+				for _, denied := range []bool{false, true} {
+					c.send("EVAL", scripts.Identify, "1", "k")
+					reply := c.reads(time.Second)
+					require.Equal(t, "run_id in "+reply, strings.Contains(reply, "run_id:"), !denied)
+					require.Equal(t, "NOPERM in "+reply, strings.Contains(reply, "NOPERM"), denied)
+					deny(n)
+				}
+			})
+		})
+	}
 }
 
 // A mute node counts its subscribers as receivers, but delivers no messages.

@@ -176,7 +176,7 @@ func (in *interpreter) call(protected bool) int {
 	for i := range args {
 		args[i] = in.ToString(i + 1)
 	}
-	if value := in.n.tells(args[0], args[1:]); value != nil && in.n.acl.denial(args[0], args[1:]) == "" {
+	if value := in.n.tells(args[0], args[1:]); value != nil && !in.n.refusesInScript(args[0], args[1:]) {
 		in.Push(in.value(value))
 		return 1
 	}
@@ -200,6 +200,11 @@ func (in *interpreter) call(protected bool) int {
 		in.Error(lua.LString(err.Error()), 1)
 	}
 	return 1
+}
+
+// refusesInScript reports whether the ACL or a fault refuses a command of the script that is running.
+func (n *Node) refusesInScript(name string, args []string) bool {
+	return n.current != nil && n.refusal(n.current, name, args, false) != ""
 }
 
 // value is an answer as a script gets it.
