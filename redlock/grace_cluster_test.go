@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -45,7 +46,7 @@ func (c *clusterRig) connected() *redlock.Manager {
 }
 
 func isMasterCheck(c fakeredis.Command) bool {
-	return c.Name == "EVAL" && strings.Contains(c.Args[0], "'INFO', 'replication'")
+	return c.Name == "EVAL" && c.Args[0] == scripts.Identify
 }
 
 // countChecks counts the checks that a node receives, and refuses them with the given error, if any.
