@@ -87,9 +87,30 @@ func (s *sentinelResolver) Resolve(ctx context.Context) (string, error) {
 	if master.Address == "" {
 		return "", s.newErrorLocked(reports)
 	}
+	master.PromotedAt = earliestPromotion(master, reports)
 	s.last = master
 	s.lastAt = time.Now()
 	return master.Address, nil
+}
+
+// PromotedAt returns when the Sentinels have promoted the master that Resolve has last returned.
+func (s *sentinelResolver) PromotedAt() time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.last.PromotedAt
+}
+
+// earliestPromotion returns the earliest time among the reports of master's address and epoch. Each is an upper bound,
+// and is far too late if its Sentinel leads a failover, has restarted or was reset.
+func earliestPromotion(master direct.Master, reports []sentinelReport) time.Time {
+	earliest := master.PromotedAt
+	for _, r := range reports {
+		agrees := r.err == nil && r.Address == master.Address && r.Epoch == master.Epoch
+		if agrees && r.PromotedAt.Before(earliest) {
+			earliest = r.PromotedAt
+		}
+	}
+	return earliest
 }
 
 // mayAskAnother reports whether a name that has never worked gets another connection to a single address before

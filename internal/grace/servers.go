@@ -23,6 +23,16 @@ type Description struct {
 	Sharded    bool      // it is one of several standalone servers, among which a client divides the keys
 	InfoDenied bool      // by the ACL
 	YoungUntil time.Time // when its uptime reaches minUptime
+	PromotedAt time.Time // at the latest, according to its Sentinels
+}
+
+// newUntil returns when the server's period ends for a manager that has met no other. Sentinels also report a recent
+// time after their own restart, so that counts only if the server itself shows a promotion.
+func (d *Description) newUntil() time.Time {
+	if settled := d.PromotedAt.Add(afterReplacement); d.Promotion != "" && settled.After(d.YoungUntil) {
+		return settled
+	}
+	return d.YoungUntil
 }
 
 // IsReplica reports whether the server is known not to be a master.
@@ -65,7 +75,7 @@ func (s *Servers) Meet(d *Description) Meeting {
 	first := s.last == nil
 	other := !first && d.differs(*s.last)
 	if d.Identifiable() && s.IsNew(d) {
-		s.Period.begin(d.YoungUntil, other)
+		s.Period.begin(d.newUntil(), other)
 	}
 	if first || d.RunID != "" { // a refused INFO must not make the same server look new afterwards
 		s.last = new(d.Identity)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/link"
 )
@@ -15,6 +17,10 @@ type Sentinel struct{ transport *Transport }
 type Master struct {
 	Address string
 	Epoch   uint64 // the configuration epoch; 0 if there was no failover or an ACL hides it
+
+	// PromotedAt is the latest time at which it can have become the master. It is zero if there was no failover or
+	// an ACL hides it.
+	PromotedAt time.Time
 
 	SentinelRunID string // empty if an ACL hides it
 }
@@ -32,17 +38,34 @@ func NewSentinel(cfg link.Config) *Sentinel {
 // Lookup requests the named master and passes the result to done, which must not block.
 func (s *Sentinel) Lookup(name string, done func(Master, error)) {
 	var epoch uint64
+	var promotedAt time.Time
 	s.transport.query(func(r *link.Result) {
 		epoch, _ = strconv.ParseUint(string(r.Reply.Field("config-epoch").Text), 10, 64)
+		promotedAt = promotionTime(&r.Reply, epoch)
 	}, "SENTINEL", "MASTER", name)
 	s.transport.query(func(r *link.Result) {
 		address, err := masterAddress(r)
-		master := Master{Address: address, Epoch: epoch}
+		master := Master{Address: address, Epoch: epoch, PromotedAt: promotedAt}
 		if c := s.transport.conn; c != nil { // results are delivered under the transport's mutex
 			master.SentinelRunID = c.server.RunID
 		}
 		done(master, err)
 	}, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
+}
+
+// promotionTime returns [Master.PromotedAt] for a reply to SENTINEL MASTER.
+//
+// A Sentinel restarts role-reported-time when it switches to a new master. The leader of a failover does that only
+// after it has reconfigured the replicas. Until then it reports the new address with the time of the old master.
+func promotionTime(r *link.Reply, epoch uint64) time.Time {
+	if strings.Contains(string(r.Field("flags").Text), "failover_in_progress") {
+		return time.Now()
+	}
+	millis, err := strconv.ParseUint(string(r.Field("role-reported-time").Text), 10, 32) // older ones do not matter
+	if err != nil || epoch == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(-time.Duration(millis) * time.Millisecond)
 }
 
 func masterAddress(r *link.Result) (string, error) {

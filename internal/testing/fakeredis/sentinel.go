@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // MasterName is the name of the master that a [Sentinel] monitors.
@@ -18,12 +19,14 @@ type Sentinel struct {
 	master     string
 	epoch      int
 	hidesEpoch bool
+	since      time.Time // the start of role-reported-time
+	leads      bool      // a failover
 }
 
 // StartSentinel starts a Sentinel that reports the master at the given address. It is closed when t ends.
 func (nt *Net) StartSentinel(t testing.TB, address, master string) *Sentinel {
 	t.Helper()
-	s := &Sentinel{Node: nt.Start(t, address), master: master}
+	s := &Sentinel{Node: nt.Start(t, address), master: master, since: time.Now()}
 	s.SetMode("sentinel")
 	s.OnCommand(s.Reply)
 	return s
@@ -33,8 +36,29 @@ func (nt *Net) StartSentinel(t testing.TB, address, master string) *Sentinel {
 func (s *Sentinel) SetMaster(address string, epoch int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if address != s.master {
+		s.since = time.Now()
+	}
 	s.master = address
 	s.epoch = epoch
+}
+
+// LeadFailover reports a failover in progress, with the given master. That is the old one until a replica has been
+// promoted. As in Sentinel, role-reported-time remains that of the old master.
+func (s *Sentinel) LeadFailover(address string, epoch int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.master = address
+	s.epoch = epoch
+	s.leads = true
+}
+
+// Reset restarts role-reported-time and ends a failover in progress, as SENTINEL RESET or a restart does.
+func (s *Sentinel) Reset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.since = time.Now()
+	s.leads = false
 }
 
 // SwitchMaster reports another master in the next epoch, and announces it.
@@ -43,6 +67,7 @@ func (s *Sentinel) SwitchMaster(address string) {
 	message := strings.ReplaceAll(MasterName+" "+s.master+" "+address, ":", " ")
 	s.master = address
 	s.epoch++
+	s.since = time.Now()
 	s.mu.Unlock()
 	s.Do("PUBLISH", "+switch-master", message)
 }
@@ -71,7 +96,12 @@ func (s *Sentinel) Reply(c Command) (a Action) {
 	case s.hidesEpoch:
 		a.Reply = "-NOPERM no permissions\r\n"
 	default:
-		a.Reply = array("name", MasterName, "config-epoch", fmt.Sprint(s.epoch))
+		flags := "master"
+		if s.leads {
+			flags += ",failover_in_progress"
+		}
+		a.Reply = array("name", MasterName, "flags", flags,
+			"role-reported-time", fmt.Sprint(time.Since(s.since).Milliseconds()), "config-epoch", fmt.Sprint(s.epoch))
 	}
 	return a
 }
