@@ -23,6 +23,13 @@ The exit status is that of COMMAND, or:
 Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).
 A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
 
+With --at-least-once, a run does not count if a background process must be
+terminated after --grace, as in a script that ends in "upload &" or
+"tee >(upload)". The status is then 75 instead of 0. The script must wait for
+that process or stop it. A daemon does not matter, except on Windows, nor does
+a lone sleep on Linux. Work in a session of its own, as under setsid, counts as
+a daemon: it is terminated, and the run still counts.
+
 A forwarded SIGTERM goes to the process group of COMMAND first. Any other
 descendant gets it once its parent has exited, or after --grace. That group
 includes the programs in a script's pipelines. If a script has a trap that

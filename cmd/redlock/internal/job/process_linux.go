@@ -79,6 +79,7 @@ func readProcess(pid int) (p process, ok bool) {
 	p = process{pid: pid, name: stat[nameStart+1 : nameEnd], zombie: fields[0] == "Z" || flags&4 != 0}
 	p.parent, _ = strconv.Atoi(fields[1])
 	p.group, _ = strconv.Atoi(fields[2])
+	p.session, _ = strconv.Atoi(fields[3])
 	p.started, _ = strconv.ParseUint(fields[19], 10, 64)
 	return p, true
 }

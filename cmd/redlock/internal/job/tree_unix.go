@@ -135,6 +135,7 @@ func reapChildren(f func(pid int, state syscall.WaitStatus)) (childless bool) {
 // A process is an entry of the system's process table.
 type process struct {
 	pid, parent, group int
+	session            int
 	name               string
 	started            uint64 // tells it from a later process with the same ID
 	zombie             bool   // or about to be one
