@@ -216,6 +216,15 @@ func TestClusterGrace_Refused(t *testing.T) {
 	}
 }
 
+// The key that a check returns is not taken for a part of INFO, whatever the name of the resource.
+func TestClusterGrace_FieldsInKey(t *testing.T) {
+	t.Parallel()
+	onClusters(t, func(t *testing.T, c *clusterRig) {
+		c.eachMember(func(n *fakeredis.Node) { n.Deny("info") })
+		require.Between(t, "the wait", c.timeLock(c.newManager(), "\r\nrun_id:a\r\nuptime_in_seconds:0\r\n"), 0, noWait)
+	})
+}
+
 // Admit ends the periods of the masters that are running, and of no later one.
 func TestClusterGrace_Admit(t *testing.T) {
 	t.Parallel()

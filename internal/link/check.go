@@ -29,8 +29,20 @@ func (s *Server) CheckCommands() [][]string {
 	return [][]string{roleCommand}
 }
 
-// Info returns r as a reply to INFO.
-func (r *Reply) Info() grace.Info { return r.Text }
+// keyField precedes the key that ends the reply to the check of a cluster's master.
+const keyField = "\r\nkey:"
+
+// Info returns r as a reply to INFO. It omits the key of a check, whose text could pass for further fields.
+func (r *Reply) Info() grace.Info {
+	info, _, _ := bytes.Cut(r.Text, []byte(keyField))
+	return info
+}
+
+// CheckedKey returns the key that a cluster's master has received with a check, if r, its reply, has one.
+func (r *Reply) CheckedKey() (key string, found bool) {
+	_, text, found := bytes.Cut(r.Text, []byte(keyField))
+	return string(text), found
+}
 
 // HasRunID reports whether r is a reply to INFO that names a server.
 func (r *Reply) HasRunID() bool { return r.Info().RunID() != "" }
@@ -64,4 +76,12 @@ func (r *Reply) RefusesCheck() bool {
 	deniesKey := r.HasCode("NOPERM") && bytes.Contains(r.Text, []byte(" to access ")) // a key, and not a command
 	transient := r.NeedsReconnect() || r.HasCode("ASK", "TRYAGAIN", "BUSY", "WRONGPASS", "max number of clients")
 	return !r.HasRunID() && !transient && !deniesKey
+}
+
+// RefusalCause returns why the check was refused, given a reply for which RefusesCheck is true.
+func (r *Reply) RefusalCause() string {
+	if err := r.Error(); err != nil {
+		return err.Error()
+	}
+	return cmp.Or(r.Info().Field("error"), "the reply has no run_id")
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
 
-// A cluster that does not identify its masters in a script gets one warning. A redirect, a denied key and a denied
-// INFO, which has its own warning, cause none.
+// A cluster that does not identify its masters in a script gets one warning, with the cause. A redirect, a denied key,
+// an error that the library retries and a denied INFO, which has its own warning, cause none.
 func TestDoctor_ClusterGrace(t *testing.T) {
 	b := newBed(t, 0)
 	c := servers.StartCluster(t, servers.Installed, servers.ClusterOptions{NoReplicas: true})
@@ -45,11 +45,18 @@ func TestDoctor_ClusterGrace(t *testing.T) {
 	b.doctor(1, counts{"grace period warning": 0, "permissions failed": 1})
 
 	allow()
-	rewrite("redis.call('INFO', 'server')", "redis.call('SAVE')          ")
+	rewrite("redis.pcall('INFO', 'server')", "redis.pcall('SAVE')          ")
 	b.doctor(0, counts{"grace period warning": 1, "permissions ok": 1})
 	b.requireFix(b.run("redlock doctor", 0), "warning +grace period .*two holders: .*not allowed", `"Hosted services"`)
-	rewrite("redis.call('INFO', 'server')", "redis.call('INFO', 'memory')")
+	rewrite("redis.pcall('INFO', 'server')", "redis.pcall('INFO', 'memory')")
 	b.requireFix(b.run("redlock doctor", 0), "warning +grace period .*two holders: the reply has no", `\+eval \+info`)
+
+	const lastLine = `return info .. '\r\nkey:' .. KEYS[1]`
+	failWith := func(text string) { rewrite(lastLine, fmt.Sprintf("%-*s", len(lastLine), "return {err='"+text+"'}")) }
+	failWith("ERR too many calls")
+	b.requireFix(b.run("redlock doctor", 0), "warning +grace period .*two holders: ERR too many", `\+eval \+info`)
+	failWith("WRONGPASS expired")
+	b.doctor(1, counts{"grace period warning": 0})
 }
 
 // announceProxies puts each master of c behind a proxy, and returns when all slot maps name only those.

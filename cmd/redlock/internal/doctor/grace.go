@@ -3,18 +3,14 @@ package doctor
 import (
 	"context"
 	"errors"
-	"regexp"
-	"strings"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlock-go/redlock/internal/link"
 	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-// inconclusive matches the errors that concern the key, or a passing state of the server, and not the script.
-var inconclusive = regexp.MustCompile(`^(MOVED|ASK|TRYAGAIN|CLUSTERDOWN|LOADING|BUSY) |^NOPERM .* to access `)
 
 // checkGrace returns the verdict on a cluster that refuses the script with which the library identifies a master, or
 // the zero verdict. The cluster is the only node of m. The result is a sample, because one master has the key.
@@ -27,10 +23,13 @@ func checkGrace(ctx context.Context, m *redlock.Manager, keyPrefix string) verdi
 	var refusal atomic.Pointer[string]
 	_ = m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
 		info, err := client.Eval(ctx, scripts.Identify, keys).Text()
-		if _, replied := errors.AsType[redis.Error](err); replied && !inconclusive.MatchString(err.Error()) {
-			refusal.Store(new(err.Error()))
-		} else if err == nil && !strings.Contains(info, "run_id:") {
-			refusal.Store(new("the reply has no run_id"))
+		reply := link.Reply{Kind: link.KindString, Text: []byte(info)}
+		_, isErrorReply := errors.AsType[redis.Error](err)
+		if isErrorReply {
+			reply = link.Reply{Kind: link.KindError, Text: []byte(err.Error())}
+		}
+		if replied := err == nil || isErrorReply; replied && reply.RefusesCheck() {
+			refusal.Store(new(reply.RefusalCause()))
 		}
 		return nil
 	})
