@@ -153,6 +153,97 @@ func TestStandIn_Close(t *testing.T) {
 	})
 }
 
+// strand makes the client of m wait for the slot map of the home shard's master, whose replica then takes over. It
+// returns when m has had the time to switch to a stand-in.
+func (c *clusterRig) strand(m *redlock.Manager, client *watchedClient) {
+	c.t.Helper()
+	silent := c.home.Master()
+	silent.Pause()
+	c.t.Cleanup(silent.Resume)
+	_, err := m.IsLocked(c.t.Context(), slotTag) // without checks, only a call finds the outage
+	require.ErrorIs(c.t, err, redlock.ErrNoQuorum)
+	client.awaitStuck(c.t, silent)
+	c.home.Failover()
+	faketime.Advance(2 * time.Second)
+}
+
+// A plain client gets its stand-in even if the ACL denies INFO.
+func TestStandIn_InfoDenied(t *testing.T) {
+	t.Parallel()
+	onClientClusters(t, func(t *testing.T, c *clusterRig) {
+		c.eachMember(func(n *fakeredis.Node) { n.Deny("info") })
+		client := c.newWatchedClient(redis.ClusterOptions{Dialer: c.net.DialContext}, nil)
+		m := c.newManagerOn(redlock.Client(client.ClusterClient))
+		lock := c.mustLock(m, slotTag+"a", redlock.WithTTL(time.Hour))
+		c.strand(m, client)
+		before := client.pipelines.Load()
+		require.NoError(t, lock.Unlock(t.Context()))
+		require.Equal(t, "pipelines of the application's client", client.pipelines.Load(), before)
+	})
+}
+
+// A prefixingClient is a wrapper that applies prefixKeys to the commands of its pipelines.
+type prefixingClient struct{ *redis.ClusterClient }
+
+func (c prefixingClient) Pipeline() redis.Pipeliner {
+	return prefixingPipeline{c.ClusterClient.Pipeline()}
+}
+
+type prefixingPipeline struct{ redis.Pipeliner }
+
+func (p prefixingPipeline) Process(ctx context.Context, cmd redis.Cmder) error {
+	prefixKeys(cmd)
+	return p.Pipeliner.Process(ctx, cmd)
+}
+
+// A client that rewrites keys gets no stand-in, which would find the locks of healthy shards free. That also holds if
+// the ACL denies INFO, and if no check returns its key.
+func TestStandIn_RewrittenKeys(t *testing.T) {
+	t.Parallel()
+	hookMembers := func(client *redis.ClusterClient) redis.UniversalClient {
+		client.OnNewNode(func(member *redis.Client) { member.AddHook(beforeEach(prefixKeys)) })
+		return client
+	}
+	rewriters := map[string]struct {
+		kind  string
+		apply func(*redis.ClusterClient) redis.UniversalClient
+	}{
+		"hook": {"client", func(client *redis.ClusterClient) redis.UniversalClient {
+			client.AddHook(beforeEach(prefixKeys))
+			return client
+		}},
+		"wrapper": {"client", func(client *redis.ClusterClient) redis.UniversalClient {
+			return prefixingClient{client}
+		}},
+		"member hook, read-only": {"client-readonly", hookMembers},
+		"member hook, replicas":  {"client-replicas", hookMembers}, // which bypasses the other two
+	}
+	servers := map[string]func(*fakeredis.Node){
+		"answered":       func(*fakeredis.Node) {},
+		"INFO denied":    func(n *fakeredis.Node) { n.Deny("info") },
+		"script refused": func(n *fakeredis.Node) { countChecks(n, "ERR not allowed") },
+	}
+	for name, rewriter := range rewriters {
+		for checks, configure := range servers {
+			t.Run(name+"/"+checks, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c, long := newClusterRig(t, clusterKinds[rewriter.kind]), redlock.WithTTL(time.Hour)
+					c.eachMember(configure)
+					client := c.newWatchedClient(redis.ClusterOptions{Dialer: c.net.DialContext}, nil)
+					m := c.newManagerOn(redlock.Client(rewriter.apply(client.ClusterClient)))
+					c.mustLock(m, slotTag+"a", long)
+					c.keyPrefix = "app:"
+					held := c.mustLock(c.newManagerOn(redlock.Node{Cluster: c.seeds, Dialer: c.net.DialContext}), otherTag, long)
+					requirelock.Taken(t, m, held.Resource())
+					c.strand(m, client)
+					requirelock.Taken(t, m, held.Resource())
+					requirelock.Held(t, held)
+				})
+			})
+		}
+	}
+}
+
 // A wiretap is the other end of the connections that lack the TLS of a DialHook. It answers with an alert.
 type wiretap struct {
 	mu   sync.Mutex

@@ -196,14 +196,15 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
 //
 // A cluster client can wait 25s for the slot map of an unresponsive member. If a shard is down meanwhile, the Manager
-// uses a stand-in client with the same options, until yours has ended that reload. Hooks that you have added to your
-// client or its members miss those commands. A DialHook may add TLS, so the stand-in sends credentials on a connection
-// only after Redis has answered a PING there.
+// uses a stand-in client with the same options, until yours has ended that reload. Wrappers, and hooks that you have
+// added to your client or its members, miss those commands. A DialHook may add TLS, so the stand-in sends credentials
+// on a connection only after Redis has answered a PING there.
 //
-// A stand-in cannot help if your client has ClusterSlots, if it connects only through a DialHook, or if all masters and
-// seeds are silent. A holder can then miss the grace period of the next master. Your client waits for its ReadTimeout,
-// which is 5s by default, and forever with -1. With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow
-// for that in the TTL, or use a URI.
+// The EVAL that reads INFO also returns its key, even if INFO is denied. There is no stand-in until a key has come
+// back, or once a hook or a wrapper has changed one. Nor can a stand-in help if your client has ClusterSlots, if it
+// connects only through a DialHook, or if all masters and seeds are silent. In all these cases, a holder can miss the
+// grace period of the next master. Your client waits for its ReadTimeout, which is 5s by default, and forever with -1.
+// With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that in the TTL, or use a URI.
 //
 // A credentials provider needs its own timeout, because go-redis may call it without a deadline.
 //

@@ -17,8 +17,20 @@ import (
 // miss the grace period of the next master. While a shard is down and that client is stuck, the transport therefore
 // recovers as it does for an address, with a new client. That stand-in has the user's options, but not the hooks.
 
-// allowsStandIn reports whether another client could get the slot map sooner than the user's.
-func (t *Transport) allowsStandIn() bool { return t.given.cluster.Options().ClusterSlots == nil }
+// allowsStandInLocked reports whether another client could get the slot map sooner than the user's, and is known to use
+// the same keys. If a hook or a wrapper rewrites those, a stand-in would find every held lock free, on all shards.
+func (t *Transport) allowsStandInLocked() bool {
+	return t.given.cluster.Options().ClusterSlots == nil && t.keyReturned && !t.keyRewritten
+}
+
+// noteKeyLocked records whether the key of a check has reached its master unchanged.
+func (t *Transport) noteKeyLocked(check *pipelinedCommand) {
+	if received, found := check.result.Reply.CheckedKey(); found {
+		sent := check.args[len(check.args)-1] // a heartbeat is queued under another key
+		t.keyReturned = true
+		t.keyRewritten = t.keyRewritten || received != sent
+	}
+}
 
 // newStandIn returns a client that connects as the user's does, but only on demand and only to masters.
 func (t *Transport) newStandIn(seeds []string) *route {
