@@ -24,8 +24,8 @@ func (c *clusterRig) logged() *strings.Builder {
 	return log
 }
 
-// A cluster that has answered a check gets all later ones, and causes no warning, whether a master refuses one check
-// or every check of a busy holder.
+// A cluster that has answered a check gets all later ones, and a master that keeps refusing them causes one warning,
+// whether the holder makes one call or is busy.
 func TestClusterGrace_Throttled(t *testing.T) {
 	t.Parallel()
 	for _, calls := range []int{1, 200} {
@@ -52,7 +52,7 @@ func TestClusterGrace_Throttled(t *testing.T) {
 				require.NoError(t, <-busy)
 				require.ErrorIs(t, lost, redlock.ErrLost)
 				require.NoError(t, holder.Close(t.Context()))
-				require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 0)
+				require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 1)
 			})
 		})
 	}

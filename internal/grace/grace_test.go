@@ -251,3 +251,48 @@ func TestMasters_Refused(t *testing.T) {
 		require.Equal(t, "Refused after an answer", m.Refused(), false)
 	})
 }
+
+// An address that begins to refuse the check has a period. It has another only after an answer and a minute without a
+// refusal. Each row has the events before a refusal, in a cluster whose first slot map has A and B.
+func TestMasters_MeetRefusal(t *testing.T) {
+	type event func(*Masters)
+	answers := func(address string) event { return func(m *Masters) { m.Meet(reply(address, old, 0), address, true) } }
+	after := func(d time.Duration) event { return func(*Masters) { faketime.Sleep(d) } }
+	a, refuses := answers("A"), func(m *Masters) { m.MeetRefusal("A") }
+	type outcome struct{ replaces, distrusts, warns bool }
+	begins, lasts, warns := outcome{true, true, false}, outcome{distrusts: true}, outcome{warns: true}
+	for name, c := range map[string]struct {
+		events  []event
+		address string
+		want    outcome
+	}{
+		"no master has answered":    {nil, "C", outcome{}},
+		"listed, never answered":    {[]event{a}, "B", outcome{}},
+		"not listed":                {[]event{a}, "C", begins},
+		"first":                     {[]event{a}, "A", begins},
+		"first of another address":  {[]event{a, answers("B"), refuses, after(2 * second)}, "B", begins},
+		"in the period":             {[]event{a, refuses, after(2*second - 1)}, "A", lasts},
+		"in it, after an answer":    {[]event{a, refuses, a}, "A", lasts},
+		"throughout":                {[]event{a, refuses, after(2 * second)}, "A", warns},
+		"warned":                    {[]event{a, refuses, after(2 * second), refuses}, "A", outcome{}},
+		"a minute, no answer":       {[]event{a, refuses, after(minute)}, "A", warns},
+		"an answer, under a minute": {[]event{a, refuses, a, after(minute - 1)}, "A", outcome{}},
+		"an answer and a minute":    {[]event{a, refuses, a, after(minute)}, "A", begins},
+		"refused since the answer":  {[]event{a, refuses, a, refuses, after(minute)}, "A", outcome{}},
+		"refused within the minute": {[]event{a, refuses, after(minute), refuses, a, after(second)}, "A", outcome{}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var m Masters
+				m.NoteSlotMap(slices.Values([]string{"A", "B"}))
+				for _, event := range c.events {
+					event(&m)
+				}
+				var got outcome
+				got.replaces, got.warns = m.MeetRefusal(c.address)
+				got.distrusts = m.Distrusts(c.address)
+				require.Equal(t, "MeetRefusal and Distrusts", got, c.want)
+			})
+		})
+	}
+}

@@ -18,6 +18,17 @@ type Masters struct {
 
 	hasAnswered bool      // any master, at any time
 	refusedAt   time.Time // when the check was last refused
+
+	refusals map[string]*refusal // by address, since any master has answered
+	warned   bool                // of a refusal
+}
+
+// A refusal is a series of checks that one address has refused.
+type refusal struct {
+	period       Period    // begins with the first
+	last         time.Time // when the last was refused
+	intermittent bool      // the address has answered a check since the first
+	recovered    bool      // and since the last
 }
 
 type master struct {
@@ -32,6 +43,7 @@ func (m *Masters) NoteSlotMap(addresses iter.Seq[string]) {
 		return
 	}
 	m.since, m.unmet, m.answered = time.Now(), make(map[string]bool), make(map[string]bool)
+	m.refusals = make(map[string]*refusal)
 	for address := range addresses {
 		m.unmet[address] = true
 	}
@@ -68,8 +80,13 @@ func (m *Masters) Refused() bool {
 // NoteRefusal records that the service or the ACL has refused the check for an acquire. It reports whether to warn,
 // which is due once, and only if no master has answered.
 func (m *Masters) NoteRefusal() (isNews bool) {
-	isNews = !m.hasAnswered && m.refusedAt.IsZero()
 	m.refusedAt = time.Now()
+	return !m.hasAnswered && m.warnOnce()
+}
+
+func (m *Masters) warnOnce() (isNews bool) {
+	isNews = !m.warned
+	m.warned = true
 	return isNews
 }
 
@@ -78,6 +95,35 @@ func (m *Masters) RenewRefusal() {
 	if !m.refusedAt.IsZero() {
 		m.refusedAt = time.Now()
 	}
+}
+
+// MeetRefusal records that address has refused a check. It reports whether the address may have a new master, for which
+// a period then begins, and whether to warn, which is due once, when it has refused throughout that period.
+//
+// A master that restarts can lose a permission that was not saved, and its run_id is then hidden. A proxy that
+// throttles some checks looks the same, so another period needs an answer, and retryRefusal without a refusal.
+func (m *Masters) MeetRefusal(address string) (replaces, isNews bool) {
+	if !m.hasAnswered || m.unmet[address] { // it may always have refused
+		return false, false
+	}
+	r := m.refusals[address]
+	replaces = r == nil || r.recovered && time.Since(r.last) >= retryRefusal
+	if replaces {
+		r = new(refusal)
+		r.period.begin(time.Time{}, true)
+		m.refusals[address] = r
+	}
+	r.last = time.Now()
+	r.recovered = false
+	throughout := !r.intermittent && !r.period.Active()
+	return replaces, throughout && m.warnOnce()
+}
+
+// Distrusts reports whether an acquire is void if address has refused its check. The period does not concern other
+// acquires, because an answered check shows whether the master is new.
+func (m *Masters) Distrusts(address string) bool {
+	r := m.refusals[address]
+	return r != nil && r.period.Active()
 }
 
 // Meet returns the grace period of the master that has sent info, and reports whether that master is met for the first
@@ -93,6 +139,10 @@ func (m *Masters) Meet(info Info, asked string, direct bool) (period *Period, re
 	if direct {
 		delete(m.unmet, asked)
 		m.answered[asked] = asked != "" // without an address, a check can go to any master
+		if r := m.refusals[asked]; r != nil {
+			r.intermittent = true
+			r.recovered = true
+		}
 	}
 	if met.met {
 		return &met.period, false

@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
@@ -98,6 +100,38 @@ func TestClusterGrace_Restart(t *testing.T) {
 	onClusterSites(t, servers.ClusterOptions{NoReplicas: true}, func(t *testing.T, c clusterSite) {
 		c.AwaitRestartable(t, c.Masters[0])
 		c.requireOneHolder(true, func() { c.Masters[0].Restart(t) })
+	})
+}
+
+// Neither does one that then refuses the check, because the permission for INFO was granted but not saved.
+func TestClusterGrace_RefusesAfterRestart(t *testing.T) {
+	options := servers.ClusterOptions{NoReplicas: true}
+	options.Member.Config = []string{"user app on >secret ~* &* +@all -info"}
+	onClusterSites(t, options, func(t *testing.T, c clusterSite) {
+		for _, s := range c.Servers {
+			require.NoError(t, s.Client.ACLSetUser(t.Context(), "app", "+info").Err())
+		}
+		open := func() *redlock.Manager {
+			node := parse(t, "redis+cluster://app:secret@"+c.Masters[1].Addr)
+			if c.byClient {
+				options := &redis.ClusterOptions{Addrs: c.Addrs(), Username: "app", Password: "secret"}
+				node = borrow(t, redis.NewClusterClient(options))
+			}
+			quiet := redlock.WithLogger(slog.New(slog.DiscardHandler)) // the refusal causes a warning
+			return openConfig(t, redlock.Config{Nodes: []redlock.Node{node}}, quiet)
+		}
+		holder, rival, master := open(), open(), c.Masters[0]
+		c.AwaitRestartable(t, master)
+		lost := acquireRetrying(t, holder, shardTags[0], redlock.WithTTL(time.Minute))
+		kept := acquireRetrying(t, holder, shardTags[1], redlock.WithTTL(time.Minute))
+		require.Eventually(t, func() error { return cycle(t.Context(), rival, shardTags[0]+"before") })
+
+		master.Restart(t)
+		requireLostFirst(t, lost, rival)
+		requirelock.Held(t, kept)
+		denials := master.Client.ACLLog(t.Context(), 10).Val()
+		isCheck := func(e *redis.ACLLogEntry) bool { return e.Context == "lua" && e.Object == "info" }
+		require.Equal(t, "the master has refused INFO in a script", slices.ContainsFunc(denials, isCheck), true)
 	})
 }
 
