@@ -194,6 +194,7 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // A circuit breaker should not count error replies, which implement [redis.Error], as failures, or it can stay
 // open on a healthy server. For example, a server that has restarted replies NOSCRIPT until it has the scripts
 // again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
+// In a hook of a cluster client, an open breaker also blocks the checks, so a holder can miss the grace period.
 //
 // A cluster client can wait 25s for the slot map of an unresponsive member. If a shard is down meanwhile, the Manager
 // uses a stand-in client with the same options, until yours has ended that reload. Wrappers, and hooks that you have
@@ -205,6 +206,9 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // connects only through a DialHook, or if all masters and seeds are silent. In all these cases, a holder can miss the
 // grace period of the next master. Your client waits for its ReadTimeout, which is 5s by default, and forever with -1.
 // With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that in the TTL, or use a URI.
+//
+// The Manager also calls the NewClient function of a cluster client's options, for clients that it later closes. That
+// function must be safe for concurrent use, and return a new client each time.
 //
 // A credentials provider needs its own timeout, because go-redis may call it without a deadline.
 //
