@@ -19,7 +19,7 @@ const (
 	Baseline = "1e63da70c8d867156648c4f79adac92b2a2c416d"
 
 	// Previous is the latest release.
-	Previous = "8b10a3b2f63f2e25359096557d25e06272ad01c4"
+	Previous = "c03f5be43a525bcae2c802dfd31599bbbda869df"
 
 	// Current is the version of the working tree.
 	Current = "current"
