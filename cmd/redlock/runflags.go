@@ -16,7 +16,7 @@ If the lock cannot be renewed, COMMAND and its descendants are terminated.
 The options of flock(1) are accepted, except for -u.
 
 The exit status is that of COMMAND, or:
-  1    the lock is held (see -E)    75   the lock was lost
+  1    the lock is held (see -E)    75   the lock was lost, or see below
   64   invalid usage                78   invalid configuration
   69   no quorum                    126  COMMAND is not executable
   71   operating system error       127  COMMAND was not found
@@ -32,9 +32,9 @@ restart guard of over 40s, pass a -w that is 20s longer than the guard.
 With --at-least-once, a run does not count if a background process must be
 terminated after --grace, as in a script that ends in "upload &" or
 "tee >(upload)". The status is then 75 instead of 0. The script must wait for
-that process or stop it. A daemon does not matter, except on Windows, nor does
-a lone sleep on Linux. Work in a session of its own, as under setsid, counts as
-a daemon: it is terminated, and the run still counts.
+that process or stop it. On Linux, a daemon or a lone sleep is terminated too,
+but the run still counts. Work in a session of its own, as under setsid, counts
+as a daemon. Elsewhere, any terminated process keeps the run from counting.
 
 A forwarded SIGTERM goes to the process group of COMMAND first. Any other
 descendant gets it once its parent has exited, or after --grace. That group
