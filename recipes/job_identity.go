@@ -23,7 +23,7 @@ const keyRetention = 35 * 24 * time.Hour
 type identity struct {
 	key     string
 	start   time.Time // of the period, or the scheduled time without one; in UTC
-	byClock bool      // the call has no argument for it, so its function may read the clock
+	byClock bool      // Run has taken it from the clock, which its function may read too
 }
 
 // markName returns the resource of a run's mark.

@@ -55,7 +55,7 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 		deadline = time.Now().Add(wait)
 	}
 	left := time.Until(deadline)
-	if !given || !t.job.AtLeastOnce { // with AtLeastOnce, no mark follows the start of a run
+	if !given || !t.job.AtLeastOnce { // it waits for a rival's mark, which AtLeastOnce sets only after the run
 		left = max(left, minJobWait)
 	}
 	for ; ; left = time.Until(deadline) {
@@ -78,7 +78,8 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 // the end of its usual wait. A message is delivered again, and a short period soon has another trigger.
 func (t *trigger) endOfFailoverWait(start time.Time) time.Time {
 	end, period := start.Add(failoverWait), t.job.Period
-	switch periodEnd := t.id.start.Add(period); {
+	periodEnd := t.id.start.Add(period)
+	switch {
 	case t.job.isMessage(t.id), period > 0 && period < failoverWait:
 		return start
 	case t.id.byClock && periodEnd.Before(end):

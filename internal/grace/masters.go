@@ -90,24 +90,27 @@ func (m *Masters) warnOnce() (isNews bool) {
 	return isNews
 }
 
-// RenewRefusal records a refused heartbeat. That begins no refusal, because it may be one failed sample.
+// RenewRefusal records a refused heartbeat. That does not make Refused true, because it may be one failed sample.
 func (m *Masters) RenewRefusal() {
 	if !m.refusedAt.IsZero() {
 		m.refusedAt = time.Now()
 	}
 }
 
+// refusalGap is the least time between two series of refusals.
+const refusalGap = time.Minute
+
 // MeetRefusal records that address has refused a check. It reports whether the address may have a new master, for which
 // a period then begins, and whether to warn, which is due once, when it has refused throughout that period.
 //
 // A master that restarts can lose a permission that was not saved, and its run_id is then hidden. A proxy that
-// throttles some checks looks the same, so another period needs an answer, and retryRefusal without a refusal.
+// throttles some checks looks the same, so another period needs an answer, and refusalGap without a refusal.
 func (m *Masters) MeetRefusal(address string) (replaces, isNews bool) {
 	if !m.hasAnswered || m.unmet[address] { // it may always have refused
 		return false, false
 	}
 	r := m.refusals[address]
-	replaces = r == nil || r.recovered && time.Since(r.last) >= retryRefusal
+	replaces = r == nil || r.recovered && time.Since(r.last) >= refusalGap
 	if replaces {
 		r = new(refusal)
 		r.period.begin(time.Time{}, true)

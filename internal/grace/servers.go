@@ -23,7 +23,7 @@ type Description struct {
 	Sharded    bool      // it is one of several standalone servers, among which a client divides the keys
 	InfoDenied bool      // by the ACL
 	YoungUntil time.Time // when its uptime reaches minUptime
-	PromotedAt time.Time // at the latest, according to its Sentinels
+	PromotedAt time.Time // an upper bound, according to its Sentinels
 }
 
 // newUntil returns when the server's period ends for a manager that has met no other. Sentinels also report a recent

@@ -45,7 +45,7 @@ type Memory struct {
 	restorations atomic.Int32 // in progress
 }
 
-// RestoreTime is how long a mark is retried that a new server has not taken. It lasts for a grace period, because the
+// RestoreTime is how long the write of a mark to a new server is retried. It lasts for a grace period, because the
 // voided acquire of a rival can occupy a key for a moment.
 const RestoreTime = 3 * time.Second
 
@@ -79,8 +79,9 @@ func (m *Memory) Remember(job Job, mark Mark) {
 	if now := time.Now(); len(m.marks) == maxJobs {
 		maps.DeleteFunc(m.marks, func(_ Job, known Mark) bool { return now.After(known.Until) })
 	}
-	for kind := range min(job.Kind, Sporadic) + 1 {
-		m.makeRoomLocked(kind)
+	m.makeRoomLocked(Message)
+	if job.Kind != Message {
+		m.makeRoomLocked(Sporadic)
 	}
 	if len(m.marks) < maxJobs {
 		m.marks[job] = mark

@@ -18,8 +18,8 @@ type Master struct {
 	Address string
 	Epoch   uint64 // the configuration epoch; 0 if there was no failover or an ACL hides it
 
-	// PromotedAt is the latest time at which it can have become the master. It is zero if there was no failover or
-	// an ACL hides it.
+	// PromotedAt is an upper bound on the time of its promotion. It is zero if there was no failover or an ACL
+	// hides it.
 	PromotedAt time.Time
 
 	SentinelRunID string // empty if an ACL hides it
@@ -61,7 +61,7 @@ func promotionTime(r *link.Reply, epoch uint64) time.Time {
 	if strings.Contains(string(r.Field("flags").Text), "failover_in_progress") {
 		return time.Now()
 	}
-	millis, err := strconv.ParseUint(string(r.Field("role-reported-time").Text), 10, 32) // older ones do not matter
+	millis, err := strconv.ParseUint(string(r.Field("role-reported-time").Text), 10, 32) // over 49 days count as no failover
 	if err != nil || epoch == 0 {
 		return time.Time{}
 	}

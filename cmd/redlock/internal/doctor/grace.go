@@ -24,11 +24,12 @@ func checkGrace(ctx context.Context, m *redlock.Manager, keyPrefix string) verdi
 	_ = m.ForEachMaster(ctx, func(_ string, client redis.UniversalClient) error {
 		info, err := client.Eval(ctx, scripts.Identify, keys).Text()
 		reply := link.Reply{Kind: link.KindString, Text: []byte(info)}
-		_, isErrorReply := errors.AsType[redis.Error](err)
-		if isErrorReply {
+		if _, isReply := errors.AsType[redis.Error](err); isReply {
 			reply = link.Reply{Kind: link.KindError, Text: []byte(err.Error())}
+		} else if err != nil {
+			return nil // another check reports a master that does not reply
 		}
-		if replied := err == nil || isErrorReply; replied && reply.RefusesCheck() {
+		if reply.RefusesCheck() {
 			refusal.Store(new(reply.RefusalCause()))
 		}
 		return nil
