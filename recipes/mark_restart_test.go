@@ -248,3 +248,16 @@ func TestMark_RestartWithoutInfo(t *testing.T) {
 		})
 	}
 }
+
+// A Once that gives up leaves its record even if a node has a bad setting. With a bad argument, it leaves no key.
+func TestMark_OnceRecord(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		require.ErrorAs[*redlock.ConfigError](t, errOf(every(day, n.manager()).Do(t.Context(), fail, redlock.WithTTL(-1))))
+		n.wantKeys("")
+		n.hold("job")
+		n.nodes[2].SetPassword("secret")
+		require.ErrorIs(t, errOf(every(day, n.manager()).Do(timeout(t, 5*time.Second), fail)), context.DeadlineExceeded)
+		faketime.Sleep(time.Second)
+		require.Equal(t, "the record exists", strings.Contains(fmt.Sprint(n.nodes[0].Keys()), "job:period:cleared:"), true)
+	})
+}

@@ -50,9 +50,11 @@ func Classify(err error) Class {
 	return Transient
 }
 
-// IsBadArgument reports whether a call has rejected an argument. Beside ErrNoQuorum, a ConfigError is that of a node.
+// IsBadArgument reports whether a call has rejected an argument. Beside votes or ErrNoQuorum, a ConfigError is that of
+// a node.
 func IsBadArgument(err error) bool {
-	return errors.As(err, new(*redlock.ConfigError)) && !errors.Is(err, redlock.ErrNoQuorum)
+	ofNode := errors.As(err, new(*redlock.QuorumError)) || errors.Is(err, redlock.ErrNoQuorum)
+	return errors.As(err, new(*redlock.ConfigError)) && !ofNode
 }
 
 // namesNodeSetting reports whether a node's error is about one of its settings, such as nodes[0].password.
