@@ -58,14 +58,23 @@ func (t *trigger) fire(ctx context.Context, opts []redlock.LockOption) error {
 	if !given || !t.job.AtLeastOnce { // it waits for a rival's mark, which AtLeastOnce sets only after the run
 		left = max(left, minJobWait)
 	}
-	for ; ; left = time.Until(deadline) {
+	limit := deadline
+	if !given {
+		limit = t.endOfFailoverWait(start)
+	}
+	for {
 		err = t.await(ctx, left)
-		noQuorum := errors.Is(err, redlock.ErrNoQuorum) && !failure.IsContended(err)
-		if end := t.endOfFailoverWait(start); !given && noQuorum && end.After(deadline) {
-			deadline = end
+		// In a failover it waits briefly each time, so that the usual wait counts from when the quorum returns.
+		inFailover := errors.Is(err, redlock.ErrNoQuorum) && !failure.IsContended(err) && limit.After(deadline)
+		if inFailover {
+			deadline = time.Now().Add(min(wait, time.Until(limit)))
 		}
 		if !t.mayRetry(ctx, err) || time.Until(deadline) <= retryDelay || !pause(ctx, retryDelay) {
 			break
+		}
+		left = time.Until(deadline)
+		if inFailover {
+			left = min(left, minJobWait)
 		}
 	}
 	if t.mayRetry(ctx, err) && failure.IsContended(err) && !t.marker.inDoubt {
