@@ -301,6 +301,22 @@ func TestAtLeastOnce_Late(t *testing.T) {
 	}
 }
 
+// That also holds if the period ends while the holder of the lock looks for its mark.
+func TestAtLeastOnce_LateLook(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		ctx, first := t.Context(), time.Now()
+		job := recipes.Job{Manager: n.manager(), Name: "job", Period: time.Minute, AtLeastOnce: true}
+		distant := n.start(redlock.Config{})
+		n.each(func(node *fakeredis.Node) { distant.host.Path(node).SetDelay(0, 80*time.Millisecond) })
+		faketime.Sleep(50 * time.Second)
+		failUntil(t, job, first.Add(time.Minute-40*time.Millisecond))
+		job.Manager, job.MarkManager = n.manager(), distant.m
+		wantStart(t, true)(job.Run(ctx, work(0)))
+		wantStart(t, false)(job.Run(ctx, fail))
+		wantStart(t, true)(job.RunAt(ctx, first, work(0)))
+	})
+}
+
 // If only the first of three machines fails, and each time just after the end of a period, the others finish the job.
 // No call waits for longer than it may.
 func TestAtLeastOnce_OneMachineFails(t *testing.T) {

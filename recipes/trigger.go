@@ -155,15 +155,17 @@ func (t *trigger) runOnce(ctx context.Context, lock *redlock.Lock) error {
 	return t.markAndRun(ctx, lock, ttl)
 }
 
-// catchUp makes a late call of Run with AtLeastOnce count for the current period. Its function would otherwise do that
-// period's work, and mark the one that has failed. The call keeps its lock, because giving it up would leave every run
-// to the machine that has just failed.
-func (t *trigger) catchUp() {
+// catchUp makes a late call of Run with AtLeastOnce count for the current period, and reports whether it was late. Its
+// function would otherwise do that period's work, and mark the one that has failed. The call keeps its lock, because
+// giving it up would leave every run to the machine that has just failed.
+func (t *trigger) catchUp() (late bool) {
 	current := time.Now().Truncate(t.job.Period).UTC()
-	if t.id.byClock && t.job.AtLeastOnce && current.After(t.id.start) {
+	late = t.id.byClock && t.job.AtLeastOnce && current.After(t.id.start)
+	if late {
 		t.id.start = current
 		t.marker.resource = t.job.markName(t.id)
 	}
+	return late
 }
 
 func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock, ttl time.Duration) error {
@@ -190,7 +192,11 @@ func (t *trigger) markAndRun(ctx context.Context, lock *redlock.Lock, ttl time.D
 
 func (t *trigger) runAndMark(ctx context.Context, lock *redlock.Lock, ttl time.Duration) error {
 	t.marker.awaitRestoration(ctx)
-	if err := t.checkMark(ctx); err != nil || t.ranElsewhere {
+	err := t.checkMark(ctx)
+	if err == nil && !t.ranElsewhere && t.catchUp() { // the period has ended meanwhile
+		err = t.checkMark(ctx)
+	}
+	if err != nil || t.ranElsewhere {
 		return err
 	}
 	if !lock.Valid() || ctx.Err() != nil {
