@@ -429,6 +429,24 @@ func TestMarks_ReleasedOnCluster(t *testing.T) {
 	})
 }
 
+// A manager also removes a released mark that another has written back before it exited.
+func TestMarks_WrittenByOther(t *testing.T) {
+	t.Parallel()
+	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+		const key = "job" + markSuffix
+		requireRun(t, r.Manager, "job", true)
+		node, token := r.nodes[0], r.nodes[0].Get(key)
+		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), key))
+		node.OnCommand(onCleared(clearedFaults["refused"]))
+		node.Set(key, token, time.Hour)
+		node.Start()
+		meetServer(t, r.Manager, "a")
+		node.OnCommand(nil)
+		faketime.Advance(2 * time.Second)
+		requireRun(t, r.Manager, "job", true)
+	})
+}
+
 // A mark that nobody has released survives an empty restart beside a node that does not answer.
 func TestMarks_DeadNode(t *testing.T) {
 	t.Parallel()
