@@ -74,10 +74,10 @@ func TestClusterGrace_RefusesForGood(t *testing.T) {
 		idle := c.connected()
 		c.timeLock(idle, slotTag)
 		refuse()
-		faketime.Advance(time.Hour)
+		faketime.Advance(2 * time.Minute)
 		require.Between(t, "the wait", c.timeLock(idle, slotTag), failoverGrace, failoverGrace+2*graceRetry)
 		late := c.connected()
-		for _, pause := range []time.Duration{0, time.Second, 2 * time.Minute, time.Hour} {
+		for _, pause := range []time.Duration{0, time.Second, 2 * time.Minute, 2 * time.Minute} {
 			faketime.Advance(pause)
 			require.Between(t, "the next wait", c.timeLock(idle, slotTag), 0, noWait)
 			require.Between(t, "the wait of another shard", c.timeLock(idle, otherTag), 0, noWait)

@@ -36,9 +36,10 @@ func TestClusterGrace_Throttled(t *testing.T) {
 				held := c.mustLock(holder, slotTag+"a", longTTL)
 				faketime.Advance(2 * time.Second)
 				refused, busy := countChecks(c.other.Master(), "ERR throttled"), make(chan error)
+				require.NoError(t, holder.Do(t.Context(), otherTag, noWork)) // outlasts the period of the refusal
 				go func() {
 					var err error
-					for i := 0; i < calls && err == nil; i++ {
+					for i := 1; i < calls && err == nil; i++ {
 						err = holder.Do(t.Context(), otherTag, noWork)
 						faketime.Sleep(noWait)
 					}
