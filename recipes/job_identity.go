@@ -26,6 +26,15 @@ type identity struct {
 	byClock bool      // Run has taken it from the clock, which its function may read too
 }
 
+// begin returns the run of id, which starts now.
+func (id identity) begin(owner string) Run {
+	name := strings.Clone(id.key) // the caller may reuse its memory
+	return Run{
+		ID: cmp.Or(name, id.start.Format(time.RFC3339Nano)), ScheduledAt: id.start,
+		Owner: owner, StartedAt: time.Now(), State: Running,
+	}
+}
+
 // markName returns the resource of a run's mark.
 func (j Job) markName(id identity) string {
 	name := j.Name + ":run:"
