@@ -94,7 +94,7 @@ suite-cli: counts redis
 # A thousand periods would take minutes with the race detector.
 suite-race: counts
 	@$(call test_modules,$(PUBLISHED),-race)
-	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$' ./recipes -periods 1000
+	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$|TestStatus_Polling' ./recipes -periods 1000
 
 # The integration tests run alone, because the other suites keep the processors busy with compiling.
 suite-full: counts servers

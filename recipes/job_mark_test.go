@@ -49,7 +49,7 @@ func TestMark_OutlastsGuard(t *testing.T) {
 				m := n.admitted(cfg)
 				require.ErrorIs(t, errOf(run(t.Context(), m, nil, notStarted)), recipes.ErrNotStarted)
 				faketime.Sleep(5 * roundTrip)
-				isRecord := func(key string) bool { return strings.HasPrefix(key, "job:period:cleared:") }
+				isRecord := func(key string) bool { return key == statusKey || strings.HasPrefix(key, "job:period:cleared:") }
 				n.each(func(node *fakeredis.Node) {
 					require.Equal(t, "keys", strings.Join(slices.DeleteFunc(node.Keys(), isRecord), " "), "redlock:{fence}")
 				})

@@ -21,7 +21,8 @@ import (
 )
 
 // The default is enough for every combination of triggers. `make test-all` also runs 1,000 periods.
-var periods = flag.Int("periods", 50, "number of periods in TestOnce_EveryPeriod and TestJob_EveryPeriod")
+var periods = flag.Int("periods", 50,
+	"number of runs in TestOnce_EveryPeriod, TestJob_EveryPeriod and TestStatus_Polling")
 
 func every(period time.Duration, m *redlock.Manager) recipes.Once {
 	return recipes.Once{Manager: m, Name: "job", Period: period}

@@ -46,6 +46,8 @@ func (c *command) decodeAdvisoryLocked(r *link.Reply) *Result {
 		return decodeLeave(r)
 	case opSurvey:
 		return decodeSurvey(r, len(c.Op.args.keys))
+	case opStatus:
+		return decodeStatus(r)
 	default: // opWaiters and opReaders
 		return decodeList(r)
 	}

@@ -23,6 +23,7 @@ var (
 	repairScript  = link.NewScript(scripts.Repair)
 	retireScript  = link.NewScript(scripts.Retire)
 	setScript     = link.NewScript(scripts.Set)
+	statusScript  = link.NewScript(scripts.Status)
 	surveyScript  = link.NewScript(scripts.Survey)
 	waitersScript = link.NewScript(scripts.Waiters)
 
@@ -97,6 +98,8 @@ func (n *Node) encode(kind opKind, op *Op, buf []string) link.Request {
 		return link.Request{Script: waitersScript, Args: n.queueArgs(buf, op.args)}
 	case opSurvey:
 		return link.Request{Script: surveyScript, Args: op.args.appendKeys(buf)}
+	case opStatus:
+		return link.Request{Script: statusScript, Args: append(op.args.appendKeys(buf), op.args.args...)}
 	default:
 		return link.Request{Script: pingScript, Args: n.pingArgs(buf, op)}
 	}

@@ -42,6 +42,7 @@ type Result struct {
 	Count  int        // of the waiters after one has left, or of all in a list
 	Owners []string   // of the first in a list
 	Keys   []KeyState // for each key of a survey
+	Status *Status    // of a job, before any write
 }
 
 // Holds reports whether a read found token in the key.

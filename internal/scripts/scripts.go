@@ -28,6 +28,7 @@ var (
 	Repair   = read("guard.lua") + read("repair.lua")
 	Retire   = read("replica.lua") + read("retire.lua")
 	Set      = read("set.lua")
+	Status   = read("scores.lua") + read("status.lua")
 	Survey   = read("survey.lua")
 	Waiters  = read("scores.lua") + read("ranges.lua") + read("entries.lua") + read("waiters.lua")
 )
@@ -35,7 +36,7 @@ var (
 // All lists the scripts.
 var All = []string{
 	Acquire, Admit, Batch, Confirm, Exists, Extend, Identify, Look, Ping, Queue, Reader, Release, Repair, Retire, Set,
-	Survey, Waiters,
+	Status, Survey, Waiters,
 }
 
 // read returns a file without its comment lines, which a handshake would otherwise send to the server.

@@ -80,6 +80,23 @@ func TestFormats(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "listed keys", len(listing.Locks)+len(listing.Marks), 0)
 	})
+	t.Run("status of a job", func(t *testing.T) {
+		const member = `redlock-status:{"last":{"id":"by%20hand","owner":"web-1:815","started":"2027-01-08T05:00:00Z",` +
+			`"state":"running"},"success":{"id":"2027-01-08T04:00:00Z","scheduled":"2027-01-08T04:00:00Z","owner":"web-2:7",` +
+			`"started":"2027-01-08T04:00:01Z","ended":"2027-01-08T04:02:30Z","state":"succeeded"},"failures":2}`
+		require.NoError(t, server.Client.ZAdd(ctx, "export:run::status", redis.Z{Member: member, Score: 1799384400000000}).Err())
+		status, err := recipes.Job{Manager: m, Name: "export"}.Status(ctx)
+		require.NoError(t, err)
+		four := time.Date(2027, 1, 8, 4, 0, 0, 0, time.UTC)
+		require.Equal(t, "the status", status, recipes.Status{
+			LastRun: recipes.Run{ID: "by hand", Owner: "web-1:815", StartedAt: four.Add(time.Hour), State: recipes.Interrupted},
+			LastSuccess: recipes.Run{
+				ID: "2027-01-08T04:00:00Z", ScheduledAt: four, Owner: "web-2:7",
+				StartedAt: four.Add(time.Second), EndedAt: four.Add(150 * time.Second), State: recipes.Succeeded,
+			},
+			ConsecutiveFailures: 3,
+		})
+	})
 	t.Run("b93848d readers", func(t *testing.T) {
 		set("{7}b", "\x1ereaders")
 		reader := redis.Z{Member: token, Score: float64(time.Now().Add(time.Hour).UnixMilli())}

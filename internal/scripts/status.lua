@@ -1,0 +1,17 @@
+-- Reads the status of a job, and replaces it with a higher version. It never changes other data.
+-- KEYS[1] a sorted set whose only member is the status, scored by its version
+-- ARGV[1] the new version, or 0 to only read
+-- ARGV[2] the new status, without the prefix of its member
+-- ARGV[3] its TTL in milliseconds
+-- Returns the version and the status that it has found, or 0 and an empty string.
+local prefix = 'redlock-status:'
+local member, version = member_at(KEYS[1], 0)
+if member and (string.sub(member, 1, #prefix) ~= prefix or #member > 24000 or member_at(KEYS[1], 1)) then
+  return redis.error_reply('WRONGTYPE the key holds another sorted set')
+end
+if ARGV[1] + 0 > (version or 0) then
+  redis.call('DEL', KEYS[1])
+  redis.call('ZADD', KEYS[1], ARGV[1], prefix .. ARGV[2])
+  redis.call('PEXPIRE', KEYS[1], ARGV[3])
+end
+return {version or 0, string.sub(member or '', #prefix + 1)}

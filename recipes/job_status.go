@@ -1,0 +1,119 @@
+package recipes
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/redlock-go/redlock/redlock"
+)
+
+// A Status is what the nodes know about the runs of a [Job]. It is zero for a job that has not run.
+type Status struct {
+	LastRun     Run // the latest that has started
+	LastSuccess Run // zero if none is known
+
+	// ConsecutiveFailures counts the runs since the last success that have failed or were interrupted.
+	ConsecutiveFailures int
+}
+
+// Status returns the status of the job, on any machine. It uses only Manager and Name. It returns
+// [redlock.ErrNoQuorum] if too few nodes reply or the ACL denies the key, and a *[redlock.ConfigError] if that key holds
+// other data.
+//
+// Every run records the status, unless it has [redlock.WithPermits], or is one of [Job.RunKey] without a Period, which
+// may be a message. The nodes keep it for 35 days after the last run, or for two periods or the Retention if that is
+// longer. Its key is Name+":run::status" on Manager, and it holds no token and no text of an error.
+//
+// The status is advisory: the job's function does not wait for it, and no call fails because of it. The end of a run
+// waits for a majority to store it, for a second at most. A run can therefore be missing, or be shown as interrupted,
+// after the nodes have lost their data, after an outage or [redlock.Manager.Close] at its end, or if it loses or
+// releases its lock early. Processes with a version of this library that lacks Status record nothing.
+func (j Job) Status(ctx context.Context) (Status, error) {
+	if err := j.checkName(); err != nil {
+		return Status{}, err
+	}
+	status, version, err := j.readStatus(ctx)
+	if err != nil || status.LastRun.State != Running {
+		return status, err
+	}
+	lock, err := j.Manager.Inspect(ctx, j.Name)
+	mayBeOwner := func(n redlock.NodeState) bool { return n.Foreign || n.Token != "" && n.Owner == status.LastRun.Owner }
+	switch {
+	case slices.ContainsFunc(lock.Nodes, mayBeOwner):
+		return status, nil
+	case err != nil:
+		return Status{}, err
+	}
+	// The run may have ended since the first read. Its end then precedes its release.
+	status, again, err := j.readStatus(ctx)
+	if again == version {
+		status.interrupt()
+	}
+	return status, err
+}
+
+// interrupt ends the last run if that has no end. The caller knows that it has no lock either.
+func (s *Status) interrupt() {
+	if s.LastRun.State == Running {
+		s.LastRun.State = Interrupted
+		s.ConsecutiveFailures++
+	}
+}
+
+func (j Job) statusName() string { return j.Name + ":run::status" }
+
+// readStatus returns the status as it is stored, and its version. Both are zero after an error.
+func (j Job) readStatus(ctx context.Context) (s Status, version int64, err error) {
+	version, text, err := core.ReadStatus(ctx, j.Manager, j.statusName())
+	if err != nil || version == 0 {
+		return Status{}, 0, err
+	}
+	var stored storedStatus
+	if err := json.Unmarshal([]byte(text), &stored); err != nil {
+		return Status{}, 0, fmt.Errorf("recipes: the status at %q is damaged: %w", j.statusName(), err)
+	}
+	return Status{stored.Last.run(), stored.Success.run(), stored.Failures}, version, nil
+}
+
+// writeStatus stores a version of the status, and waits for a majority for up to wait.
+func (j Job) writeStatus(s Status, version int64, wait time.Duration) {
+	text, err := json.Marshal(storedStatus{storeRun(s.LastRun), storeRun(s.LastSuccess), s.ConsecutiveFailures})
+	if err == nil { // else a clock is beyond the year 9999
+		ttl := max(keyRetention, j.Retention, j.Period, 2*j.Period) // the product can overflow
+		core.WriteStatus(j.Manager, j.statusName(), version, string(text), ttl, wait)
+	}
+}
+
+// A storedStatus is the format of a status on the nodes; see docs/wire.md.
+type storedStatus struct {
+	Last     storedRun `json:"last"`
+	Success  storedRun `json:"success,omitzero"`
+	Failures int       `json:"failures"`
+}
+
+// A storedRun has its ID and its owner percent-encoded, because JSON holds only UTF-8.
+type storedRun struct {
+	ID          string    `json:"id"`
+	ScheduledAt time.Time `json:"scheduled,omitzero"`
+	Owner       string    `json:"owner"`
+	StartedAt   time.Time `json:"started"`
+	EndedAt     time.Time `json:"ended,omitzero"`
+	State       RunState  `json:"state"`
+}
+
+func storeRun(r Run) storedRun {
+	return storedRun{
+		url.PathEscape(r.ID), r.ScheduledAt, url.PathEscape(r.Owner), r.StartedAt.UTC(), r.EndedAt.UTC(), r.State,
+	}
+}
+
+func (s storedRun) run() Run {
+	r := Run(s)
+	r.ID, _ = url.PathUnescape(s.ID) // storeRun has escaped both
+	r.Owner, _ = url.PathUnescape(s.Owner)
+	return r
+}
