@@ -22,6 +22,8 @@ The exit status is that of COMMAND, or:
   71   operating system error       127  COMMAND was not found
 Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).
 A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
+With --every, --at or --id, COMMAND gets REDLOCK_RUN: the key, or else the time
+of --at or the start of the period, in RFC 3339 and UTC.
 
 Without -w or -n, a run with --every, --at or --id waits for an earlier run,
 normally for 15s. While there is no quorum, as in a failover, it waits for a

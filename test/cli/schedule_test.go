@@ -243,3 +243,20 @@ func TestSchedule_MissingName(t *testing.T) {
 		require.Equal(t, "a warning for "+args, warned, want)
 	}
 }
+
+// A scheduled command gets the ID of its run, which a nested run replaces only if it has a schedule too.
+func TestSchedule_RunID(t *testing.T) {
+	b := newBed(t, 1)
+	at := time.Now().Truncate(time.Second)
+	for flags, want := range map[string]string{
+		"--id 'by hand'": "by hand",
+		"--at " + at.In(time.FixedZone("east", 3600)).Format(time.RFC3339): at.UTC().Format(time.RFC3339),
+		fmt.Sprint("--every 1h --at ", at.Unix()):                          at.Truncate(time.Hour).UTC().Format(time.RFC3339),
+		"--once 1h":                          "",
+		"--id a outer -- redlock run":        "a",
+		"--id b outer -- redlock run --id c": "c",
+	} {
+		require.Equal(t, "the output of "+flags, b.run("redlock run "+flags+" job -- sh -c 'echo $REDLOCK_RUN'", 0), want+"\n")
+	}
+	b.run("redlock run --every 1m job -- sh -c 'echo $REDLOCK_RUN'", 0, ":00Z")
+}
