@@ -30,6 +30,9 @@ func newInspectCommand(source *configSource) *cobra.Command {
 			if !*asJSON {
 				warnOfCollision(state)
 			}
+			if !*asJSON && view.State == stateFree {
+				noticef("for a job, see 'redlock status %[1]s'; for a semaphore, 'redlock list %[1]s:'", printable(args[0]))
+			}
 			return err
 		})
 	}

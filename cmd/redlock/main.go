@@ -5,6 +5,7 @@
 //	redlock run NAME -- COMMAND...
 //	redlock list [PREFIX]
 //	redlock inspect NAME
+//	redlock status NAME
 //	redlock unlock NAME
 //	redlock doctor
 //	redlock admit
@@ -40,7 +41,7 @@ func newRootCommand() *cobra.Command {
 	}
 	source := newConfigSource(root.PersistentFlags())
 	run := newRunCommand(source)
-	root.AddCommand(run, newListCommand(source), newInspectCommand(source),
+	root.AddCommand(run, newListCommand(source), newInspectCommand(source), newStatusCommand(source),
 		newUnlockCommand(source), newDoctorCommand(source), newAdmitCommand(source))
 
 	// Only the command of run and the value of --config can be files.
@@ -53,7 +54,7 @@ func newRootCommand() *cobra.Command {
 
 func oneName(_ *cobra.Command, args []string) error {
 	if len(args) != 1 || args[0] == "" {
-		return errors.New("expected the NAME of one lock")
+		return errors.New("expected the NAME of one lock or job")
 	}
 	return nil
 }

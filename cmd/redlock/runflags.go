@@ -28,8 +28,8 @@ of --at or the start of the period, in RFC 3339 and UTC.
 Without -w or -n, a run with --every, --at or --id waits for an earlier run,
 normally for 15s. While there is no quorum, as in a failover, it waits for a
 minute; with --every alone, that longer wait ends with the period. It does not
-apply to a period under a minute, or to an --id that is part of NAME. With a
-restart guard of over 40s, pass a -w that is 20s longer than the guard.
+apply to a period under a minute. With a restart guard of over 40s, pass a -w
+that is 20s longer than the guard.
 
 With --at-least-once, a run does not count if a background process must be
 terminated after --grace, as in a script that ends in "upload &" or

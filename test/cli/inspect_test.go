@@ -75,3 +75,13 @@ func TestInspect_Collision(t *testing.T) {
 		t.Errorf("output = %q, want none", out)
 	}
 }
+
+// Only on a terminal, a free lock comes with the commands for a job and for a semaphore.
+func TestInspect_Hint(t *testing.T) {
+	b := newBed(t, 1)
+	b.startOnTerminal("redlock inspect job").wait(0, "is free", "'redlock status job'", "'redlock list job:'")
+	piped := b.run("redlock inspect job", 0, "is free")
+	b.hold()
+	held := b.startOnTerminal("redlock inspect job").wait(0, "is held")
+	require.Equal(t, "a hint in "+piped+held, strings.Contains(piped+held, "redlock status"), false)
+}

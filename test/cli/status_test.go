@@ -1,0 +1,115 @@
+//go:build unix
+
+package cli_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redlock-go/redlock/internal/testing/require"
+)
+
+// awaitStatus waits until the status of "job" contains text, because a run does not wait for the record of its start.
+func (b *bed) awaitStatus(text string) {
+	b.Helper()
+	require.Eventually(b, func() error {
+		if out := b.run("redlock status job", 0); !strings.Contains(out, text) {
+			return fmt.Errorf("redlock status = %q, want %q", out, text)
+		}
+		return nil
+	})
+}
+
+// Status shows a run in progress, a success and the failures since, on one server and on a quorum.
+func TestStatus_Runs(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint("nodes=", nodes), func(t *testing.T) {
+			b := newBed(t, nodes)
+			require.Equal(t, "the status of an unknown job", b.run("redlock status job", 0),
+				"state         unknown\nlast run      none is recorded\nlast success  none is recorded\nfailures      0 in a row\n")
+			p := b.start("redlock run --id first job -- sh -c 'read line'")
+			owner := fmt.Sprintf(":%d, ", p.cmd.Process.Pid)
+			b.awaitStatus(owner + "started")
+			b.run("redlock status job", 0, "running", "first by ", " ago)", "none is recorded")
+			p.send("done\n")
+			p.wait(0)
+			b.awaitStatus("succeeded")
+
+			for i, flags := range []string{"--id second", "--at-least-once --id third", "--every 1h"} {
+				require.Equal(t, "the output", b.run("redlock run "+flags+" job -- sh -c 'exit 3'", 3), "")
+				b.awaitStatus(fmt.Sprint(i+1, " in a row"))
+			}
+			b.run("env TZ=UTC redlock status job", 0, "failed", ":00:00Z by ", "first by ", owner+"ended", " UTC (", " ago) after ")
+		})
+	}
+}
+
+// A run fails if it would not count under --at-least-once, even if its status is 0.
+func TestStatus_Unfinished(t *testing.T) {
+	b := newBed(t, 1)
+	b.run("redlock run --id a --grace 0.1 job -- sh -c 'tail -f /dev/null &'", 0, "sent SIGTERM")
+	b.awaitStatus("1 in a row")
+	p := b.start(`redlock run --id b job -- sh -c 'trap "exit 0" TERM; echo ready; while :; do sleep 0.1; done'`)
+	p.expect("ready")
+	p.signal(syscall.SIGTERM)
+	p.wait(0)
+	b.awaitStatus("2 in a row")
+	b.run("redlock run --id b job -- false", 0) // it still counts as the run
+}
+
+// Two processes that are killed in turn count as two failures.
+func TestStatus_Killed(t *testing.T) {
+	b := newBed(t, 1)
+	for i := range 2 {
+		p := b.start(fmt.Sprintf("redlock run --id %d job -- sleep 60", i))
+		b.awaitStatus(fmt.Sprintf(":%d, started", p.cmd.Process.Pid))
+		p.signal(syscall.SIGKILL)
+		p.wait(137)
+		require.NoError(t, b.servers[0].Client.Del(t.Context(), "job").Err()) // as at the end of its TTL
+		b.run("redlock status job", 0, "interrupted", fmt.Sprint(i+1, " in a row"))
+	}
+}
+
+// The JSON has the fields that the manual lists, and neither form lets an ID control the terminal.
+func TestStatus_JSON(t *testing.T) {
+	b := newBed(t, 1)
+	b.run("redlock run --id 'a\x1b[2J' job -- true", 0)
+	b.awaitStatus(`"a\x1b[2J" by `)
+	at := time.Now().Truncate(time.Second).UTC()
+	b.run(fmt.Sprintf("redlock run --at %d job -- false", at.Unix()), 1)
+	b.awaitStatus("failed")
+	var got struct {
+		Name, State string
+		Failures    int            `json:"consecutive_failures"`
+		Last        map[string]any `json:"last_run"`
+		Success     map[string]any `json:"last_success"`
+	}
+	require.NoError(t, json.Unmarshal([]byte(b.run("redlock status --json job", 0, `a\u001b[2J`)), &got))
+	require.Equal(t, "the summary", fmt.Sprint(got.Name, " ", got.State, " ", got.Failures), "job failed 1")
+	require.Equal(t, "scheduled_at", got.Last["scheduled_at"], any(at.Format(time.RFC3339)))
+	for _, field := range []string{"id", "owner", "started_at", "ended_at", "state"} {
+		require.Equal(t, field+" is in both runs", got.Last[field] != nil && got.Success[field] != nil, true)
+	}
+}
+
+// With --max-age, the exit status says whether a run has succeeded within that time, or that there is no quorum.
+func TestStatus_MaxAge(t *testing.T) {
+	b := newBed(t, 1)
+	b.run("redlock status --max-age 25h job", 1, "unknown", "no run of", "25h")
+	b.run("redlock run --id a job -- true", 0)
+	b.awaitStatus("succeeded")
+	b.run("redlock run --id b job -- false", 1)
+	b.run("redlock status --max-age 25h job", 0)
+	b.run("redlock status --max-age 1ms job", 1)
+	for _, bad := range []string{"--max-age 0 job", "--max-age soon job", "", "job other"} {
+		b.run("redlock status "+bad, 64)
+	}
+	b.servers[0].Client.Set(t.Context(), "data:run::status", password, 0)
+	b.run("redlock status data", 78, "holds data", "key_prefix")
+	b.servers[0].Kill(t)
+	b.run("redlock status --max-age 25h job", 69, "no quorum")
+}
