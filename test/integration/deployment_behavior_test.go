@@ -39,6 +39,7 @@ var behaviors = map[string]func(*testing.T, deployment){
 
 	"RecipeElection":  testElection,
 	"RecipeOnce":      testOnce,
+	"RecipeStatus":    testStatus,
 	"RecipeGroup":     testGroup,
 	"RecipeSemaphore": testSemaphore,
 }

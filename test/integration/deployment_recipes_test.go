@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -52,6 +53,41 @@ func testOnce(t *testing.T, d deployment) {
 	})
 	if runs := section.entries.Load(); runs != 1 {
 		t.Errorf("the job ran %d times, want 1", runs)
+	}
+}
+
+// Another process sees each state of a job, with its owner. A run that gives up its lock stands for a crash.
+func testStatus(t *testing.T, d deployment) {
+	cfg := patient(d.config(t))
+	cfg.Owner = "web 1"
+	job := recipes.Job{Manager: openConfig(t, cfg), Name: t.Name(), Period: time.Hour}
+	reader := recipes.Job{Manager: d.open(t), Name: t.Name()}
+	await := func(id string, state recipes.RunState, success string, failures int) {
+		t.Helper()
+		require.Eventually(t, func() error {
+			s, err := reader.Status(t.Context())
+			lastIsRight := s.LastRun.ID == id && s.LastRun.State == state && s.LastRun.Owner == cfg.Owner
+			if err == nil && (!lastIsRight || s.LastSuccess.ID != success || s.ConsecutiveFailures != failures) {
+				return fmt.Errorf("Status = %+v, want %q %s, %q and %d", s, id, state, success, failures)
+			}
+			return err
+		})
+	}
+	_, err := job.RunKey(t.Context(), "a", func(context.Context, *redlock.Lock) error {
+		await("a", recipes.Running, "", 0)
+		return nil
+	})
+	require.NoError(t, err)
+	await("a", recipes.Succeeded, "a", 0)
+	for i, id := range []string{"b", "c", "d"} {
+		_, err := job.RunKey(t.Context(), id, func(ctx context.Context, lock *redlock.Lock) error {
+			await(id, recipes.Running, "a", i)
+			require.NoError(t, lock.Unlock(ctx))
+			await(id, recipes.Interrupted, "a", i+1)
+			return errors.ErrUnsupported
+		})
+		require.ErrorIs(t, err, errors.ErrUnsupported)
+		await(id, recipes.Failed, "a", i+1)
 	}
 }
 
