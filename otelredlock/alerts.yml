@@ -78,3 +78,38 @@ groups:
         annotations:
           summary: The node {{ $labels.redlock_node_name }} of {{ $labels.job }} is up, but has rejected commands.
           runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#log-messages
+
+  # These rules cover the jobs that are passed to ObserveJob. They are silent if no process that observes a job is
+  # scraped, so also alert on a service that is down.
+  - name: redlock-jobs
+    rules:
+      # The second part gives the first retry time to recover from a single failure.
+      - alert: RedlockJobFailing
+        expr: |
+          max by (job, redlock_job_name) (redlock_job_consecutive_failures) > 0
+          unless (
+            max by (job, redlock_job_name) (redlock_job_consecutive_failures) == 1
+            and max by (job, redlock_job_name) (redlock_job_active) == 1
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The job {{ $labels.redlock_job_name }} of {{ $labels.job }} has been failing for 15 minutes.
+          runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#a-job-did-not-run
+
+      # Prometheus remembers the last success through an outage or a loss of data. If it knows none, the age counts
+      # from when it first saw the job, or from up to 30 minutes later. It looks back for a week, so a job with a
+      # maximum age of a week or more needs a known success to be reported.
+      - alert: RedlockJobOverdue
+        expr: |
+          time() - (
+            max by (job, redlock_job_name) (max_over_time(redlock_job_last_success_timestamp_seconds[7d]))
+            or min by (job, redlock_job_name) (min_over_time(timestamp(redlock_job_max_age_seconds)[7d:30m]))
+          ) > max by (job, redlock_job_name) (redlock_job_max_age_seconds)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The job {{ $labels.redlock_job_name }} of {{ $labels.job }} has not succeeded within its maximum age.
+          runbook_url: https://github.com/redlock-go/redlock/blob/main/docs/troubleshooting.md#a-job-did-not-run

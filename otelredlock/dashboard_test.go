@@ -9,25 +9,37 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/redlock"
+	"github.com/redlock-go/redlock/redlocktest"
 )
 
 // The dashboard and the package comment name every metric that is emitted, and no other.
 func TestDashboard_Metrics(t *testing.T) {
 	t.Parallel()
-	tel := newTelemetry(t)
-	callAllHooks(tel.hooks)
+	var metrics []metricdata.Metrics
+	synctest.Test(t, func(t *testing.T) {
+		tel := newTelemetry(t)
+		callAllHooks(tel.hooks)
+		job := newJob(redlocktest.New(t, 1).Manager, "export")
+		runJob(t, job, 0, nil)
+		tel.observe(job)
+		metrics = tel.collect()
+	})
 	file, err := os.ReadFile("dashboard.json")
 	require.NoError(t, err)
 	shown := regexp.MustCompile(`\bredlock_\w+`).FindAllString(string(file), -1)
 	var emitted, series []string
-	labels := []string{"job", "instance", "le", "error_type", "redlock_outcome", "redlock_node_name", "redlock_node_state"}
-	for _, m := range tel.collect() {
+	labels := []string{
+		"job", "instance", "le", "error_type",
+		"redlock_outcome", "redlock_node_name", "redlock_node_state", "redlock_job_name",
+	}
+	for _, m := range metrics {
 		emitted = append(emitted, m.Name)
 		names := prometheusSeries(m)
 		if !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(shown, name) }) {
@@ -47,7 +59,7 @@ func TestDashboard_Metrics(t *testing.T) {
 		}
 	}
 	slices.Sort(emitted)
-	if named := comment(t, `(?m)^//\t(redlock\.[a-z.]+) `); !slices.Equal(named, emitted) {
+	if named := comment(t, `(?m)^//\t(redlock\.[a-z._]+) `); !slices.Equal(named, emitted) {
 		t.Errorf("the package comment names\n%q, and emitted are\n%q", named, emitted)
 	}
 }
@@ -88,7 +100,10 @@ func callAllHooks(hooks redlock.Hooks) {
 func prometheusSeries(m metricdata.Metrics) []string {
 	name := strings.ReplaceAll(m.Name, ".", "_")
 	sum, isSum := m.Data.(metricdata.Sum[int64])
+	_, isGauge := m.Data.(metricdata.Gauge[float64])
 	switch {
+	case isGauge && m.Unit == "s":
+		return []string{name + "_seconds"}
 	case !isSum && m.Unit == "s":
 		return []string{name + "_seconds_bucket", name + "_seconds_sum", name + "_seconds_count"}
 	case sum.IsMonotonic:

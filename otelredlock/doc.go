@@ -55,6 +55,19 @@
 // [redlock.WithMaxHold] ends its lock. The wait of an election's standby counts
 // as an acquisition, and so raises the time to acquire.
 //
+// # Jobs
+//
+// [ObserveJob] adds four gauges for a job, whose name is in the attribute
+// redlock.job.name. Times are in seconds.
+//
+//	redlock.job.last_success.timestamp   Unix time at which the last successful run ended
+//	redlock.job.consecutive_failures     failed or interrupted runs since the last success
+//	redlock.job.active                   1 while a run is in progress, and otherwise 0
+//	redlock.job.max_age                  age of the last success beyond which the job is overdue
+//
+// The status comes from the nodes, so every process reports the runs of all
+// processes. Aggregate these gauges with max, and not with sum.
+//
 // # Outcomes
 //
 // On metrics and spans, the attribute redlock.outcome records the result of a
@@ -91,8 +104,8 @@
 //
 // # Binary names
 //
-// OTLP requires UTF-8. A resource name, node name or error message that is not
-// UTF-8 is recorded as a quoted Go string, such as "order:\xff".
+// OTLP requires UTF-8. The name of a resource, job or node, or an error message, that
+// is not UTF-8 is recorded as a quoted Go string, such as "order:\xff".
 //
 // # Grafana and Prometheus
 //

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/metric"
@@ -98,12 +97,41 @@ func ExampleHooks_ownHook() {
 	// Output: acquired report
 }
 
-// The hooks cannot know that an election should have a leader, or that a job is
-// due. These two gauges show both, and docs/guide.md has an alerting rule for each.
-//
-// Both rules also fire if no process is running, and the job's rule if the job has never succeeded. The range
-// in that rule keeps the last success of a process that has since restarted.
-func Example_leaderAndJob() {
+// alerts.yml has a warning for a job that keeps failing, and a page for one that is overdue.
+// A service that has set the global provider can call ObserveJob without options.
+func ExampleObserveJob() {
+	// Setup: three in-memory nodes, and a reader that collects in memory.
+	ctx := context.Background()
+	q, err := redlocktest.Start(3)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer q.Close()
+	metrics := sdkmetric.NewManualReader()
+	provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(metrics))
+
+	job := recipes.Job{Manager: q.Manager, Name: "export", Period: time.Minute} // triggered once a day
+	stop, err := otelredlock.ObserveJob(job, 25*time.Hour, otelredlock.WithMeterProvider(provider))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer stop()
+
+	var all metricdata.ResourceMetrics
+	if err := metrics.Collect(ctx, &all); err != nil { // in place of a scrape
+		log.Fatal(err)
+	}
+	for _, m := range all.ScopeMetrics[0].Metrics {
+		if m.Name == "redlock.job.max_age" { // the other gauges appear when the status has been read
+			fmt.Println(m.Name, m.Data.(metricdata.Gauge[float64]).DataPoints[0].Value, m.Unit)
+		}
+	}
+	// Output: redlock.job.max_age 90000 s
+}
+
+// The hooks cannot know that an election should have a leader. This gauge shows whether it has one.
+// docs/guide.md has an alerting rule for it, which also fires if no process is running.
+func Example_leader() {
 	// Setup: three in-memory nodes, and a reader that collects in memory.
 	ctx := context.Background()
 	q, err := redlocktest.Start(3)
@@ -129,16 +157,6 @@ func Example_leaderAndJob() {
 		log.Fatal(err)
 	}
 
-	var lastSuccess atomic.Int64 // in Unix seconds; 0 until the job has succeeded in this process
-	_, err = meter.Int64ObservableGauge("reminders.last_success", metric.WithUnit("s"),
-		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
-			o.Observe(lastSuccess.Load())
-			return nil
-		}))
-	if err != nil {
-		log.Fatal(err)
-	}
-
 	show := func(when string) { // in place of a scrape
 		var all metricdata.ResourceMetrics
 		if err := metrics.Collect(ctx, &all); err != nil {
@@ -151,19 +169,10 @@ func Example_leaderAndJob() {
 	}
 	show("at the start")
 
-	job := recipes.Job{Manager: q.Manager, Name: "reminders", Period: time.Minute}
-	_, err = job.Run(ctx, func(ctx context.Context, _ *redlock.Lock) error {
-		// Send the reminders here, under this ctx, and return early if that fails.
-		lastSuccess.Store(time.Now().Unix())
-		return nil
-	})
-	if err != nil {
-		log.Println("reminders:", err)
-	}
 	campaign, stop := context.WithCancel(ctx)
 	defer stop()
 	err = election.Run(campaign, func(ctx context.Context, _ *redlock.Lock) error {
-		show("as the leader, after a run")
+		show("as the leader")
 		stop()       // as a signal would
 		<-ctx.Done() // do the leader's work until then
 		return ctx.Err()
@@ -172,8 +181,6 @@ func Example_leaderAndJob() {
 	// Output:
 	// at the start
 	//   scheduler.leader above 0: false
-	//   reminders.last_success above 0: false
-	// as the leader, after a run
+	// as the leader
 	//   scheduler.leader above 0: true
-	//   reminders.last_success above 0: true
 }

@@ -16,7 +16,7 @@ import (
 
 const scope = "github.com/redlock-go/redlock/otelredlock"
 
-// An Option configures [Hooks].
+// An Option configures [Hooks] or [ObserveJob].
 type Option interface{ option(*providers) error }
 
 type optionFunc func(*providers) error
@@ -29,8 +29,25 @@ type providers struct {
 	tracers trace.TracerProvider
 }
 
+func newProviders(opts []Option) (*providers, error) {
+	p := &providers{meters: otel.GetMeterProvider(), tracers: otel.GetTracerProvider()}
+	for i, opt := range opts {
+		if opt == nil {
+			return nil, &redlock.ConfigError{Field: fmt.Sprintf("opts[%d]", i), Msg: "must not be nil"}
+		}
+		if err := opt.option(p); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+func (p *providers) meter() metric.Meter {
+	return p.meters.Meter(scope, metric.WithSchemaURL(semconv.SchemaURL))
+}
+
 // WithMeterProvider sets the provider used to create metrics. The default is
-// the global provider, even if it is set after the call to [Hooks].
+// the global provider, even if it is set after the call to [Hooks] or [ObserveJob].
 func WithMeterProvider(provider metric.MeterProvider) Option {
 	return optionFunc(func(p *providers) error {
 		p.meters = provider
@@ -62,16 +79,11 @@ func given(is bool, option string) error {
 // Hooks returns a [*redlock.ConfigError] for an invalid option. Any other error
 // comes from the meter provider.
 func Hooks(opts ...Option) (redlock.Hooks, error) {
-	p := providers{meters: otel.GetMeterProvider(), tracers: otel.GetTracerProvider()}
-	for i, opt := range opts {
-		if opt == nil {
-			return redlock.Hooks{}, &redlock.ConfigError{Field: fmt.Sprintf("opts[%d]", i), Msg: "must not be nil"}
-		}
-		if err := opt.option(&p); err != nil {
-			return redlock.Hooks{}, err
-		}
+	p, err := newProviders(opts)
+	if err != nil {
+		return redlock.Hooks{}, err
 	}
-	i, err := newInstruments(p.meters.Meter(scope, metric.WithSchemaURL(semconv.SchemaURL)))
+	i, err := newInstruments(p.meter())
 	if err != nil {
 		return redlock.Hooks{}, fmt.Errorf("otelredlock: %w", err)
 	}

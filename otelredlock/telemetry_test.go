@@ -21,7 +21,7 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// counts holds the number of measurements, or the value of a counter, by attributes.
+// counts holds the number of measurements, or the value of a counter or gauge, by attributes.
 type counts map[string]int64
 
 // telemetry collects the metrics and spans of its hooks in memory.
@@ -72,6 +72,10 @@ func (tel *telemetry) metrics() map[string]counts {
 		case metricdata.Sum[int64]:
 			for _, p := range data.DataPoints {
 				all[m.Name][key(p.Attributes)] = p.Value
+			}
+		case metricdata.Gauge[float64]:
+			for _, p := range data.DataPoints {
+				all[m.Name][key(p.Attributes)] = int64(p.Value)
 			}
 		case metricdata.Histogram[float64]:
 			for _, p := range data.DataPoints {

@@ -20,8 +20,9 @@ const (
 	noQuorum    = "RedlockNoQuorum"
 	nodeDown    = "RedlockNodeDown"
 	nodeRejects = "RedlockNodeRejectsCommands"
+	jobFailing  = "RedlockJobFailing"
+	jobOverdue  = "RedlockJobOverdue"
 	noLeader    = "SchedulerHasNoLeader"
-	deadJob     = "RemindersNotSent"
 )
 
 // awaitAlerts waits until exactly the given alerts are active, which means pending or firing. It returns their rules.
@@ -70,8 +71,9 @@ func TestAlerts_FirstIncident(t *testing.T) {
 		"dead node": {
 			func(s *service) { s.servers[0].Kill(s.t) }, []string{nodeDown}, []string{downTile, transitionsPanel},
 		},
+		"failed job":   {(*service).failJob, []string{jobFailing}, []string{failuresPanel}},
 		"no leader":    {func(s *service) { s.stopLeading() }, []string{noLeader}, nil},
-		"dead process": {func(s *service) { s.endpoint.Close() }, []string{noLeader}, nil}, // the job's success still counts
+		"dead process": {func(s *service) { s.endpoint.Close() }, []string{noLeader}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -94,16 +96,17 @@ func TestAlerts_FirstIncident(t *testing.T) {
 	}
 }
 
-// A process that has not made a call has no leader, and its job has never succeeded. The loss of its very first
+// A process that has not acquired a lock has no leader, but its new job is not overdue. The loss of its very first
 // lock is an increase, although no scrape has seen that lock.
 func TestAlerts_NewProcess(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
+	s.observeJob(time.Hour)
 	p := startPrometheus(t, s)
 	p.awaitScrape()
-	p.awaitAlerts(noLeader, deadJob)
+	p.awaitAlerts(noLeader)
 	s.loseLock()
-	p.awaitAlerts(noLeader, deadJob, lockLost)
+	p.awaitAlerts(noLeader, lockLost)
 	p.await(queryOf(t, lostTile), 1, math.Inf(1))
 }
 
@@ -112,12 +115,13 @@ func TestAlerts_BeforeFirstScrape(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
 	s.lead()
-	s.lastSuccess.Store(time.Now().Add(-6 * time.Minute).Unix())
+	s.runJob(nil)
+	s.observeJob(time.Second)
 	s.loseLock()
 	s.fillMemory(2)
 	p := startPrometheus(t, s)
 	p.awaitScrape()
-	p.awaitAlerts(lockLost, noQuorum, nodeRejects, deadJob)
+	p.awaitAlerts(lockLost, noQuorum, nodeRejects, jobOverdue)
 	p.await(queryOf(t, rejectingTile), 2, 2)
 }
 
@@ -128,7 +132,7 @@ func TestAlerts_Annotations(t *testing.T) {
 	sections := pages.Page{Text: readFile(t, page)}.Anchors()
 	for _, r := range startPrometheus(t, startService(t)).rules() {
 		severity := "critical"
-		if r.Name == nodeRejects {
+		if r.Name == nodeRejects || r.Name == jobFailing {
 			severity = "warning"
 		}
 		require.Equal(t, "severity of "+r.Name, r.Labels["severity"], severity)

@@ -20,6 +20,7 @@ const (
 	downTile         = "Nodes down"
 	rejectingTile    = "Nodes that reject commands"
 	transitionsPanel = "Nodes that go down and come up"
+	failuresPanel    = "Consecutive failures of a job"
 )
 
 // dashboardQueries returns the queries of each panel by its title, with values for Grafana's variables.
@@ -56,6 +57,8 @@ func queryOf(t *testing.T, title string) string {
 func TestDashboard_Queries(t *testing.T) {
 	t.Parallel()
 	s := startService(t)
+	s.runJob(nil)
+	s.observeJob(time.Hour)
 	p := startPrometheus(t, s)
 	for range 2 { // a rate needs two scrapes
 		for _, err := range []error{nil, redlock.ErrNoQuorum} {

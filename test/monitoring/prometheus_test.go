@@ -168,6 +168,6 @@ func (p *prometheus) rules() (all []rule) {
 		}
 		return nil
 	})
-	require.Equal(p.t, "rules", len(all), 6)
+	require.Equal(p.t, "rules", len(all), 7)
 	return all
 }

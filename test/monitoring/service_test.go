@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,28 +45,41 @@ type service struct {
 	servers  []*servers.Server
 	hooks    redlock.Hooks
 	manager  *redlock.Manager
+	registry *client.Registry
+	provider *sdkmetric.MeterProvider
 	endpoint *httptest.Server
 
 	election    *recipes.Election
 	stopLeading func()
-	lastSuccess atomic.Int64
+
+	job           recipes.Job
+	stopObserving func()
 }
 
 func startService(t *testing.T) *service {
 	t.Helper()
 	s := &service{t: t, servers: servers.StartN(t, servers.Default, 3, servers.Options{})}
-	registry := client.NewRegistry()
-	reader, err := exporter.New(exporter.WithRegisterer(registry))
-	require.NoError(t, err)
-	provider := sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
-	s.hooks, err = otelredlock.Hooks(otelredlock.WithMeterProvider(provider))
+	s.registry = client.NewRegistry()
+	s.provider = newProvider(t, s.registry)
+	var err error
+	s.hooks, err = otelredlock.Hooks(otelredlock.WithMeterProvider(s.provider))
 	require.NoError(t, err)
 	s.manager = s.newManager()
 	s.election = recipes.NewElection(s.manager, "scheduler")
-	s.addGauges(provider.Meter("billing"))
-	s.endpoint = httptest.NewServer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	s.addLeaderGauge()
+	s.job = recipes.Job{Manager: s.manager, Name: "reminders", Period: time.Minute}
+	s.stopObserving = func() {}
+	s.endpoint = httptest.NewServer(promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{}))
 	t.Cleanup(s.endpoint.Close)
 	return s
+}
+
+// newProvider returns a provider that exports its metrics to registry.
+func newProvider(t *testing.T, registry *client.Registry) *sdkmetric.MeterProvider {
+	t.Helper()
+	reader, err := exporter.New(exporter.WithRegisterer(registry))
+	require.NoError(t, err)
+	return sdkmetric.NewMeterProvider(sdkmetric.WithReader(reader))
 }
 
 // newManager returns a manager with the service's hooks. A slow machine causes no incident in it.
@@ -83,28 +95,23 @@ func (s *service) newManager() *redlock.Manager {
 	return m
 }
 
-// addGauges adds the gauges of Example_leaderAndJob, which cannot be imported.
-func (s *service) addGauges(meter metric.Meter) {
+// addLeaderGauge adds the gauge of Example_leader, which cannot be imported.
+func (s *service) addLeaderGauge() {
 	s.t.Helper()
+	const name = "scheduler.leader"
+	declaration := fmt.Sprintf("Int64ObservableGauge(%q,\n", name)
 	example := readFile(s.t, "otelredlock/example_test.go")
-	add := func(name, unit string, value func() int64) {
-		declaration := fmt.Sprintf("Int64ObservableGauge(%q, metric.WithUnit(%q),\n", name, unit)
-		declaration = strings.Replace(declaration, ` metric.WithUnit(""),`, "", 1)
-		require.Equal(s.t, "the Example has "+declaration, strings.Contains(example, declaration), true)
-		_, err := meter.Int64ObservableGauge(name, metric.WithUnit(unit),
-			metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
-				o.Observe(value())
-				return nil
-			}))
-		require.NoError(s.t, err)
-	}
-	add("scheduler.leader", "", func() int64 {
-		if s.election.IsLeader() {
-			return 1
-		}
-		return 0
-	})
-	add("reminders.last_success", "s", s.lastSuccess.Load)
+	require.Equal(s.t, "the Example has "+declaration, strings.Contains(example, declaration), true)
+	_, err := s.provider.Meter("billing").Int64ObservableGauge(name,
+		metric.WithInt64Callback(func(_ context.Context, o metric.Int64Observer) error {
+			if s.election.IsLeader() {
+				o.Observe(1)
+			} else {
+				o.Observe(0)
+			}
+			return nil
+		}))
+	require.NoError(s.t, err)
 }
 
 // lead returns when the service is the leader.
@@ -128,15 +135,35 @@ func (s *service) lead() {
 	require.Receive(s.t, "the election", elected)
 }
 
-func (s *service) runJob() {
+// runJob makes a run of the job that ends with result.
+func (s *service) runJob(result error) {
 	s.t.Helper()
-	job := recipes.Job{Manager: s.manager, Name: "reminders", Period: time.Minute}
-	ran, err := job.Run(s.t.Context(), func(context.Context, *redlock.Lock) error {
-		s.lastSuccess.Store(time.Now().Unix())
-		return nil
+	ran, err := s.job.RunKey(s.t.Context(), fmt.Sprint(result), func(context.Context, *redlock.Lock) error {
+		return result
 	})
-	require.NoError(s.t, err)
+	require.ErrorIs(s.t, err, result)
 	require.Equal(s.t, "the job ran", ran, true)
+}
+
+// observeJob returns when the gauges show the job's current status. It replaces an earlier observer, whose next read
+// could be 15 seconds away.
+func (s *service) observeJob(maxAge time.Duration) {
+	s.t.Helper()
+	s.stopObserving()
+	stop, err := otelredlock.ObserveJob(s.job, maxAge, otelredlock.WithMeterProvider(s.provider))
+	require.NoError(s.t, err)
+	s.t.Cleanup(stop)
+	s.stopObserving = stop
+	require.Eventually(s.t, func() error {
+		families, err := s.registry.Gather()
+		require.NoError(s.t, err)
+		for _, family := range families {
+			if family.GetName() == "redlock_job_active" {
+				return nil
+			}
+		}
+		return errors.New("the status has not been read")
+	})
 }
 
 // work makes the service healthy, and connects it to every node.
@@ -144,7 +171,8 @@ func (s *service) work() {
 	s.t.Helper()
 	require.NoError(s.t, s.manager.Ping(s.t.Context()))
 	s.lead()
-	s.runJob()
+	s.runJob(nil)
+	s.observeJob(time.Hour)
 }
 
 // contend lets two managers compete for one lock. Some callers give up, at any point of their call.
@@ -180,6 +208,12 @@ func (s *service) loseLock() {
 		require.NoError(s.t, server.Client.Del(s.t.Context(), "invoice").Err())
 	}
 	require.ErrorIs(s.t, lock.Unlock(s.t.Context()), redlock.ErrLost)
+}
+
+func (s *service) failJob() {
+	s.t.Helper()
+	s.runJob(errFailed)
+	s.observeJob(time.Hour)
 }
 
 // fillMemory makes the first n servers reject an acquisition, and then frees their memory.

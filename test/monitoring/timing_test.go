@@ -134,14 +134,20 @@ tests:
 			for minute, state := range c.firing {
 				test = fmt.Appendf(test, check, alert, minute, strings.Count(string(state), "!"))
 			}
-			dir := t.TempDir()
-			require.NoError(t, os.WriteFile(filepath.Join(dir, "test.yml"), test, 0o600))
-			require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(readFile(t, alertsFile)), 0o600))
-			cmd := exec.CommandContext(t.Context(), findProgram(t, "promtool"), "test", "rules", "test.yml")
-			cmd.Dir = dir
-			if out, err := cmd.CombinedOutput(); err != nil {
-				t.Errorf("promtool: %v\n%s", err, out)
-			}
+			runPromtool(t, test)
 		})
+	}
+}
+
+// runPromtool runs a file of tests beside alerts.yml.
+func runPromtool(t *testing.T, test []byte) {
+	t.Helper()
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "test.yml"), test, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(readFile(t, alertsFile)), 0o600))
+	cmd := exec.CommandContext(t.Context(), findProgram(t, "promtool"), "test", "rules", "test.yml")
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("promtool: %v\n%s", err, out)
 	}
 }
