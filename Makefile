@@ -33,6 +33,9 @@ MODULES := . $(patsubst %/go.mod,%,$(sort $(wildcard */go.mod */*/go.mod)))
 PUBLISHED := $(filter-out test test/% examples/%,$(MODULES))
 NESTED := $(filter-out .,$(PUBLISHED))
 
+# The tests of these modules need no server. The example is a module because it uses otelredlock.
+UNIT := $(PUBLISHED) examples/service
+
 # $(call select_workspace,DIR) turns GOWORK on only if DIR is in a nested module, which finds the checkout through
 # its own go.work.
 select_workspace = GOWORK=off; for nested in $(NESTED); do if [[ /$(1)/ == */$$nested/* ]]; then GOWORK=auto; fi; done
@@ -68,7 +71,7 @@ test_modules = status=0; \
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
 
-unit: counts ## Test the published modules, without servers
+unit: counts ## Test the published modules and the example service, without servers
 	@$(call suites,suite-unit)
 
 # A few of these tests are skipped on a machine that lacks PID namespaces, the tools of GNU coreutils and util-linux, or
@@ -80,7 +83,7 @@ test-all: counts ## Run every test, with the race detector and on every supporte
 	@$(call suites,suite-race suite-full suite-rest suite-fencing)
 
 suite-unit: counts
-	@$(call test_modules,$(PUBLISHED))
+	@$(call test_modules,$(UNIT))
 
 # Without the race detector, the places of the tests that wait for a server's grace period can go to others.
 suite-integration: counts redis
@@ -93,7 +96,7 @@ suite-cli: counts redis
 
 # A thousand periods would take minutes with the race detector.
 suite-race: counts
-	@$(call test_modules,$(PUBLISHED),-race)
+	@$(call test_modules,$(UNIT),-race)
 	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$|TestStatus_Polling' ./recipes -periods 1000
 
 # The integration tests run alone, because the other suites keep the processors busy with compiling.
@@ -126,20 +129,20 @@ newest-gocron: counts
 	$(COUNTS) run "newest gocron" $(GO_TEST) -modfile $(BIN)/gocron.mod -mod=mod ./...
 
 newest-redis: counts servers
-	@for module in . test; do \
+	@for module in . examples/service test; do \
 		cp $$module/go.mod $(BIN)/newest.mod && cp $$module/go.sum $(BIN)/newest.sum && \
 		$(GO) -C $$module get -modfile $(BIN)/newest.mod github.com/redis/go-redis/v9@latest && \
 		(cd $$module && $(COUNTS) run "newest go-redis in $$module" \
 			$(GO_TEST) -modfile $(BIN)/newest.mod -mod=mod -tags full $(ON_SERVERS) \
-			$$([ $$module = . ] && echo ./... || echo ./integration)) || exit 1; \
+			$$([ $$module != test ] && echo ./... || echo ./integration)) || exit 1; \
 	done
 
 STRESS_RUNS ?= 1000
 STRESS_SECONDS ?= 15
 
 # STRESS is a regular expression, so make must not expand its dollar signs. It also selects among the tests on servers.
-stress: ## Repeat each test that matches the regular expression STRESS, or else each of the published modules
-	@GO=$(GO) scripts/stress.sh '$(value STRESS)' '$(STRESS_RUNS)' '$(STRESS_SECONDS)' $(if $(value STRESS),$(MODULES),$(PUBLISHED))
+stress: ## Repeat each test that matches the regular expression STRESS, or else each test of make unit
+	@GO=$(GO) scripts/stress.sh '$(value STRESS)' '$(STRESS_RUNS)' '$(STRESS_SECONDS)' $(if $(value STRESS),$(MODULES),$(UNIT))
 
 SIMULATE ?= 2m
 
@@ -256,12 +259,12 @@ bench-waiting: redis ## Compare contended locks and saturated semaphores with th
 controls: redis ## Break the library in known ways, and check that the tests fail
 	test/controls/run.sh
 
-cross: ## Compile the published modules and their tests for every supported system
+cross: ## Compile the modules of make unit and their tests for every supported system
 	@for target in linux/amd64 linux/arm64 linux/386 darwin/amd64 darwin/arm64 \
 		windows/amd64 windows/arm64 windows/386; do \
 		echo "build $$target"; \
 		export CGO_ENABLED=0 GOOS=$${target%/*} GOARCH=$${target#*/}; \
-		for module in $(PUBLISHED); do \
+		for module in $(UNIT); do \
 			($(call enter,$$module) && $(GO) build -o /dev/null ./... && $(GO) test -c -vet=off -o /dev/null ./... >/dev/null) || exit 1; \
 		done; \
 	done

@@ -9,8 +9,8 @@
 #
 # make stress passes STRESS, STRESS_RUNS and STRESS_SECONDS as the first three arguments. To check the fix of a rare
 # failure, use STRESS_RUNS=3000 STRESS_SECONDS=300. GOFLAGS=-race adds the race detector. A test in the module test
-# needs make servers first. Without STRESS, the target repeats all tests of the published modules, which takes more
-# than an hour on two cores. It prints the output of each failed run, and how many have failed.
+# needs make servers first. Without STRESS, the target repeats all tests of make unit, which takes more than an hour
+# on two cores. It prints the output of each failed run, and how many have failed.
 #
 # Works with bash 3.2.
 set -euo pipefail

@@ -1,10 +1,13 @@
 // Service is a small HTTP service that pays invoices. Each payment holds the lock of its invoice,
 // so several instances can work on one database. docs/guide.md explains the code.
 //
-//	go run ./examples/service
+//	go run -C examples/service .
 //	curl -X POST localhost:8080/invoices/42/pay
 //	curl localhost:8080/invoices/42
 //	curl localhost:8080/invoices/42/document
+//	curl localhost:8080/metrics
+//
+// The metrics show the status of its job, for the rules in otelredlock/alerts.yml.
 //
 // It reads three environment variables:
 //
@@ -32,7 +35,11 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/exporters/prometheus"
+	"go.opentelemetry.io/otel/sdk/metric"
 
+	"github.com/redlock-go/redlock/otelredlock"
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
@@ -69,9 +76,24 @@ func run(ctx context.Context, logger *slog.Logger) error {
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	logger.Info("listening", "addr", listener.Addr())
 	s := &service{locks: m, ledger: newMemoryLedger(), cache: cache, logger: logger}
+	stopMetrics, err := s.exportMetrics()
+	if err != nil {
+		return errors.Join(err, listener.Close(), m.Close(ctx))
+	}
+	defer stopMetrics()
+	logger.Info("listening", "addr", listener.Addr())
 	return s.serve(ctx, listener)
+}
+
+// exportMetrics adds the status of the job to what /metrics serves, until stop is called.
+func (s *service) exportMetrics() (stop func(), err error) {
+	exporter, err := prometheus.New()
+	if err != nil {
+		return nil, err
+	}
+	otel.SetMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter)))
+	return otelredlock.ObserveJob(s.remindersJob(), 5*time.Minute) // it is overdue after a few periods
 }
 
 // configuredNodes returns the nodes in REDLOCK_NODES. The default exists only so that the example

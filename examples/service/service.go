@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/redlock-go/redlock/recipes"
@@ -34,6 +35,7 @@ func (s *service) routes() http.Handler {
 	mux.HandleFunc("POST /invoices/{id}/pay", forInvoice(s.pay))
 	mux.HandleFunc("GET /invoices/{id}", forInvoice(s.show))
 	mux.HandleFunc("GET /invoices/{id}/document", forInvoice(s.document))
+	mux.Handle("GET /metrics", promhttp.Handler())
 	return mux
 }
 
@@ -130,9 +132,13 @@ func (s *service) withInvoice(
 	}
 }
 
+func (s *service) remindersJob() recipes.Job {
+	return recipes.Job{Manager: s.locks, Name: "reminders", Period: time.Minute}
+}
+
 // sendReminders runs until ctx is canceled. In each minute, one of the instances sends the reminders.
 func (s *service) sendReminders(ctx context.Context) {
-	job := recipes.Job{Manager: s.locks, Name: "reminders", Period: time.Minute}
+	job := s.remindersJob()
 	ticker := time.NewTicker(job.Period / 4) // more often than the period, so that none is missed
 	defer ticker.Stop()
 	for {

@@ -4,21 +4,28 @@ package docs_test
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
+
+const serviceDir = "examples/service"
 
 // The example service replies as the guide's session shows, without a server and with one.
 // SIGTERM then ends it with status 0.
@@ -27,7 +34,8 @@ func TestService_Session(t *testing.T) {
 	sessions := pages.Blocks(t, root, "console")
 	require.Equal(t, "the number of sessions", len(sessions), 1)
 	steps := strings.Split("\n"+sessions[0].Text, "\n$ ")[1:]
-	program := buildService(t, strings.TrimPrefix(steps[0], "go run "))
+	require.Equal(t, "the first command", steps[0], "go run -C "+serviceDir+" .")
+	program := buildService(t)
 	server := servers.Start(t, servers.Default, servers.Options{})
 	for _, env := range [][]string{nil, {"REDLOCK_NODES=" + server.URI()}} {
 		service, addr := startService(t, program, env)
@@ -46,7 +54,7 @@ func TestService_Session(t *testing.T) {
 // entries again after a restart. Requests are repeated, because a call of the cache can time out on a busy machine.
 func TestService_Cache(t *testing.T) {
 	t.Parallel()
-	program := buildService(t, "./examples/service")
+	program := buildService(t)
 	server := servers.Start(t, servers.Default, servers.Options{})
 	env := []string{"REDLOCK_NODES=" + server.URI(), "CACHE_URL=" + server.URI()}
 	document := func(addr string, id int) string {
@@ -87,11 +95,34 @@ func TestService_Cache(t *testing.T) {
 	stopService(t, second)
 }
 
-// buildService compiles a package of the root module, and returns the path of the program.
-func buildService(t *testing.T, pkg string) string {
+// The example service exports the four gauges of its job.
+func TestService_Metrics(t *testing.T) {
+	t.Parallel()
+	program := buildService(t)
+	server := servers.Start(t, servers.Default, servers.Options{})
+	nodes, err := redlock.ParseNodes(server.URI())
+	require.NoError(t, err)
+	m := newManager(t, redlock.Config{Nodes: nodes, KeyPrefix: "lock:"})
+	job := recipes.Job{Manager: m, Name: "reminders", Period: time.Minute}
+	_, err = job.RunKey(t.Context(), "by hand", func(context.Context, *redlock.Lock) error { return nil })
+	require.NoError(t, err)
+
+	service, addr := startService(t, program, []string{"REDLOCK_NODES=" + server.URI()})
+	gauge := regexp.MustCompile(`(?m)^redlock_job_\w+\{.*redlock_job_name="reminders"`)
+	require.Eventually(t, func() error {
+		if got := gauge.FindAllString(curl(t, "curl "+addr+"/metrics"), -1); len(got) != 4 {
+			return fmt.Errorf("the gauges of the job = %q, want 4", got)
+		}
+		return nil
+	})
+	stopService(t, service)
+}
+
+// buildService compiles the example service, and returns the path of the program.
+func buildService(t *testing.T) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "service")
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", program, pkg)
+	build := exec.CommandContext(t.Context(), "go", "build", "-C", serviceDir, "-o", program, ".")
 	build.Dir = root
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -50,7 +50,7 @@ func TestMakefile_GoSettings(t *testing.T) {
 		user := shell{t: t, dir: root, env: settings}.with("MAKEFLAGS=")
 		const listModules = "GO_TEST=go list -deps -f '{{with .Module}}{{.Dir}}{{end}}'"
 		out := user.with("REDLOCK_TEST_NO_SKIPS=").run("make", "suite-unit", "BIN='"+t.TempDir()+"'",
-			"PUBLISHED=otelredlock", listModules)
+			"UNIT=otelredlock", listModules)
 		if !slices.Contains(strings.Split(out, "\n"), user.run("sh", "-c", "pwd -P")) {
 			t.Errorf("with %q, the library is not the checkout:\n%s", settings, out)
 		}

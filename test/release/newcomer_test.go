@@ -22,12 +22,15 @@ func followREADME(repo shell) {
 	require.Equal(t, "the output", runCommandsOf(project, "README.md"), "holding invoice:42")
 }
 
-// followGuide copies the example service to an empty directory, and tests it with the guide's commands.
+// followGuide copies the example service's Go files to an empty directory, and tests them with the guide's commands.
 func followGuide(repo shell) {
 	t := repo.t
 	t.Helper()
 	project := repo.in(t.TempDir())
 	require.NoError(t, os.CopyFS(project.dir, os.DirFS(filepath.Join(root, "examples", "service"))))
+	for _, name := range []string{"go.mod", "go.sum"} {
+		require.NoError(t, os.Remove(filepath.Join(project.dir, name)))
+	}
 	if out := runCommandsOf(project, "docs/guide.md"); !strings.Contains(out, "PASS\n") {
 		t.Errorf("the output is %q, want tests that pass", out)
 	}
