@@ -84,7 +84,8 @@ func TestFormats(t *testing.T) {
 		const member = `redlock-status:{"last":{"id":"by%20hand","owner":"web-1:815","started":"2027-01-08T05:00:00Z",` +
 			`"state":"running"},"success":{"id":"2027-01-08T04:00:00Z","scheduled":"2027-01-08T04:00:00Z","owner":"web-2:7",` +
 			`"started":"2027-01-08T04:00:01Z","ended":"2027-01-08T04:02:30Z","state":"succeeded"},"failures":2}`
-		require.NoError(t, server.Client.ZAdd(ctx, "export:run::status", redis.Z{Member: member, Score: 1799384400000000}).Err())
+		stored := redis.Z{Member: member, Score: 1799384400000000}
+		require.NoError(t, server.Client.ZAdd(ctx, "export:run::status", stored).Err())
 		status, err := recipes.Job{Manager: m, Name: "export"}.Status(ctx)
 		require.NoError(t, err)
 		four := time.Date(2027, 1, 8, 4, 0, 0, 0, time.UTC)
