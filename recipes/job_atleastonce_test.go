@@ -372,3 +372,24 @@ func TestAtLeastOnce_ShortWait(t *testing.T) {
 		})
 	}
 }
+
+// A message that has finished is skipped at once, even if its lock is held or the servers refuse it.
+func TestAtLeastOnce_FinishedMessage(t *testing.T) {
+	for name, obstruct := range map[string]func(*network){
+		"free":    func(*network) {},
+		"held":    func(n *network) { n.hold("job:1") },
+		"refused": func(n *network) { n.each(func(node *fakeredis.Node) { node.FailWith("set", "OOM no memory") }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTransports(t, func(t *testing.T, n *network) {
+				job := recipes.Job{Manager: n.manager(), Name: "job:1", AtLeastOnce: true}
+				wantStart(t, true)(job.RunKey(t.Context(), "1", work(0)))
+				faketime.Sleep(time.Second)
+				obstruct(n)
+				start := time.Now()
+				wantStart(t, false)(job.RunKey(t.Context(), "1", fail))
+				require.Between(t, "the time of the call", time.Since(start), 0, 5*roundTrip)
+			})
+		})
+	}
+}
