@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -232,5 +233,80 @@ func TestUnlock_OwnContext(t *testing.T) {
 		start := time.Now()
 		require.ErrorIs(t, lock.Unlock(lock.Context(withTimeout(t, time.Second))), redlock.ErrNoQuorum, context.Canceled)
 		require.Between(t, "duration of Unlock", time.Since(start), 0, time.Second)
+	})
+}
+
+// takeTurns has 16 goroutines of m loop on "a" until ctx is done, and counts their turns.
+func takeTurns(ctx context.Context, m *redlock.Manager, callers *sync.WaitGroup) (turns *atomic.Int64) {
+	turns = new(atomic.Int64)
+	for range 16 {
+		callers.Go(func() {
+			for m.Do(ctx, "a", noWork) == nil {
+				turns.Add(1)
+			}
+		})
+	}
+	return turns
+}
+
+// distantRoundTrip is that of the tests that count round trips.
+const distantRoundTrip = 20 * time.Millisecond
+
+// A release shares its round trip with the acquire of the next caller, so a turn on a busy key takes one.
+func TestUnlock_BusyKey(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3} {
+		onBothTransports(t, nodes, func(t *testing.T, r *rig) {
+			const roundTrips = 210
+			r.setRoundTrip(distantRoundTrip)
+			var callers sync.WaitGroup
+			defer callers.Wait()
+			turns := takeTurns(withTimeout(t, 2*time.Second+roundTrips*distantRoundTrip), r.Manager, &callers)
+			faketime.Sleep(time.Second)
+			turns.Store(0)
+			faketime.Sleep(roundTrips * distantRoundTrip)
+			requireAtLeast(t, "turns", turns.Load(), roundTrips/1.05)
+		})
+	}
+}
+
+// Two processes that both keep a key busy share its turns.
+func TestUnlock_BusyProcesses(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3} {
+		onBothTransports(t, nodes, func(t *testing.T, r *rig) {
+			r.setRoundTrip(distantRoundTrip)
+			var callers sync.WaitGroup
+			ctx := withTimeout(t, 15*time.Second)
+			first := takeTurns(ctx, r.Manager, &callers)
+			faketime.Sleep(time.Second)
+			first.Store(0)
+			second := takeTurns(ctx, r.newManager(r.config), &callers)
+			callers.Wait()
+			require.Between(t, "the first one's percent", 100*first.Load()/(first.Load()+second.Load()), 40, 59)
+		})
+	}
+}
+
+// A release waits for only a millisecond if the caller that was to follow it gives up, and without one not at all.
+func TestUnlock_FollowerGivesUp(t *testing.T) {
+	t.Parallel()
+	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		r.setRoundTrip(distantRoundTrip)
+		delayOf := func(lock *redlock.Lock) time.Duration {
+			start := time.Now()
+			require.NoError(t, lock.Unlock(t.Context()))
+			return time.Since(start) - distantRoundTrip
+		}
+		require.Equal(t, "the delay without a follower", delayOf(r.mustLock(r.Manager, "a")), 0)
+
+		lock := r.mustLock(r.Manager, "a")
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- r.Do(slowContext{ctx}, "a", noWork) }()
+		synctest.Wait()
+		cancel()
+		require.Between(t, "the delay", delayOf(lock), time.Millisecond, 2*time.Millisecond)
+		require.ErrorIs(t, <-ended, context.Canceled)
 	})
 }
