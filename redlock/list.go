@@ -78,17 +78,13 @@ func (l ListedLock) Format(f fmt.State, verb rune) {
 // The nodes that fail are in [Listing.Failed]. If the others are no majority, List returns what it has
 // found together with [ErrNoQuorum].
 func (m *Manager) List(ctx context.Context, prefix string) (Listing, error) {
-	l := &lister{m: m, prefix: strings.Clone(prefix)}
-	if m.cfg.KeyPrefix != "" {
-		l.maxOthers = maxPresumedLocks
-	}
-	return m.list(ctx, l)
+	return m.list(ctx, m.newLister(prefix, false))
 }
 
 // ListAll is like [Manager.List], but reports every string that is short enough to be a lock. The result can
 // therefore include the names of the application's keys.
 func (m *Manager) ListAll(ctx context.Context, prefix string) (Listing, error) {
-	return m.list(ctx, &lister{m: m, prefix: strings.Clone(prefix), maxOthers: math.MaxInt})
+	return m.list(ctx, m.newLister(prefix, true))
 }
 
 const (
@@ -98,12 +94,26 @@ const (
 
 // A lister is a call of List in progress.
 type lister struct {
-	m         *Manager
-	prefix    string
-	maxOthers int // see [node.Node.FindLocks]
+	m      *Manager
+	prefix string
+	search node.Search
 
 	failures *vote.FailureSet
 	silent   []atomic.Bool // by node: it gets no more reads, each of which would wait for it
+	marks    int           // the most that one node has counted; see [node.Search]
+}
+
+// newLister returns the lister for List, or with all for ListAll.
+func (m *Manager) newLister(prefix string, all bool) *lister {
+	prefix = strings.Clone(prefix)
+	l := &lister{m: m, prefix: prefix, search: node.Search{Prefix: m.cfg.KeyPrefix + prefix}}
+	switch {
+	case all:
+		l.search.MaxOthers = math.MaxInt
+	case m.cfg.KeyPrefix != "":
+		l.search.MaxOthers = maxPresumedLocks
+	}
+	return l
 }
 
 func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
@@ -161,7 +171,7 @@ func (l *lister) find(ctx context.Context) node.Candidates {
 		}
 		scans.Go(func() error {
 			var err error
-			byNode[i], err = n.FindLocks(ctx, l.m.cfg.KeyPrefix+l.prefix, l.maxOthers)
+			byNode[i], err = n.FindLocks(ctx, l.search)
 			l.failures.Add(i, err)
 			return nil
 		})
@@ -171,6 +181,7 @@ func (l *lister) find(ctx context.Context) node.Candidates {
 	for _, found := range byNode {
 		all.Add(found)
 		all.Skipped = max(all.Skipped, found.Skipped)
+		l.marks = max(l.marks, found.Marks)
 	}
 	return all
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/redlock-go/redlock/internal/door"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -24,15 +26,12 @@ func newListCommand(source *configSource) *cobra.Command {
 			return err
 		}
 		return withManager(cfg, func(m *redlock.Manager) error {
-			list := m.List
-			if *all {
-				list = m.ListAll
-			}
-			listing, err := list(cmd.Context(), cmp.Or(args...))
+			listing, hiddenMarks, err := list(cmd.Context(), m, cmp.Or(args...), *all, *marks)
 			if err != nil && len(listing.Failed) == 0 {
 				return managerError(err)
 			}
-			view := newListView(listing, len(cfg.Nodes), *marks)
+			view := newListView(listing, len(cfg.Nodes))
+			view.Marks = hiddenMarks
 			view.Complete = err == nil
 			printErr := printResult(view, *asJSON)
 			if !*asJSON {
@@ -45,6 +44,21 @@ func newListCommand(source *configSource) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// list returns the locks, and either the marks or their number. Reading each mark would be slow if there are many.
+func list(
+	ctx context.Context, m *redlock.Manager, prefix string, all, showMarks bool,
+) (listing redlock.Listing, hiddenMarks int, err error) {
+	switch {
+	case !showMarks:
+		return door.Open(m).ListLocks(ctx, m, prefix, all)
+	case all:
+		listing, err = m.ListAll(ctx, prefix)
+	default:
+		listing, err = m.List(ctx, prefix)
+	}
+	return listing, 0, err
 }
 
 // A listView is the printable form of a [redlock.Listing].
@@ -74,7 +88,7 @@ type listedHolder struct {
 	Fence       uint64 `json:"fence,omitempty,string"`
 }
 
-func newListView(listing redlock.Listing, nodes int, showMarks bool) listView {
+func newListView(listing redlock.Listing, nodes int) listView {
 	v := listView{Locks: []listedLock{}, Skipped: listing.Skipped, Nodes: nodes}
 	for _, failure := range listing.Failed {
 		v.Failed = append(v.Failed, nodeView{Node: failure.Node, Error: failure.Err.Error()})
@@ -87,10 +101,6 @@ func newListView(listing redlock.Listing, nodes int, showMarks bool) listView {
 			state = stateUnknown
 		}
 		v.Locks = append(v.Locks, newListedLock(l, state))
-	}
-	if !showMarks {
-		v.Marks = len(listing.Marks)
-		return v
 	}
 	for _, mark := range listing.Marks {
 		v.Locks = append(v.Locks, newListedLock(mark, stateMark))

@@ -19,6 +19,7 @@ const listCount = 1000 // keys per SCAN; a batch occupies the server for about a
 type Candidates struct {
 	Keys    map[string]bool // true if the key has a queue of waiters
 	Skipped int             // the number of other strings
+	Marks   int             // the number of marks that are not in Keys; see [Search]
 }
 
 // Add adds the keys of other.
@@ -28,43 +29,50 @@ func (c *Candidates) Add(other Candidates) {
 	}
 }
 
-// FindLocks returns the keys that start with prefix, and that have a queue, readers or a generated token, or are
-// marks. It includes the other strings of each master that has at most maxOthers. On error it may return some keys.
-func (n *Node) FindLocks(ctx context.Context, prefix string, maxOthers int) (Candidates, error) {
+// A Search selects the keys for [Node.FindLocks].
+type Search struct {
+	Prefix     string
+	MaxOthers  int  // the other strings of a master are included if it has no more than this
+	CountMarks bool // the marks of jobs are only counted, because there can be millions
+}
+
+// FindLocks returns the keys of a search that have a queue, readers or a generated token, or are marks. On error it may
+// return some keys.
+func (n *Node) FindLocks(ctx context.Context, search Search) (Candidates, error) {
 	var mu sync.Mutex
 	all := Candidates{Keys: make(map[string]bool)} // guarded by mu
 	err := n.ForEachMaster(ctx, func(master redis.UniversalClient) error {
-		s := lockScan{master: master, prefix: prefix, maxOthers: maxOthers, found: Candidates{Keys: make(map[string]bool)}}
+		s := lockScan{master: master, search: search, found: Candidates{Keys: make(map[string]bool)}}
 		err := s.run(ctx)
 		mu.Lock()
 		defer mu.Unlock()
 		all.Add(s.found)
 		all.Skipped += s.found.Skipped
+		all.Marks += s.found.Marks
 		return err
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	return Candidates{maps.Clone(all.Keys), all.Skipped}, err
+	return Candidates{maps.Clone(all.Keys), all.Skipped, all.Marks}, err
 }
 
 // A lockScan searches one master. It keeps only the candidates and the current batch in memory.
 //
 // It uses no script, because some servers let a script touch only the keys that it has declared.
 type lockScan struct {
-	master    redis.Cmdable
-	prefix    string
-	maxOthers int
-	found     Candidates
-	others    []string // the first maxOthers of the skipped strings
+	master redis.Cmdable
+	search Search
+	found  Candidates
+	others []string // the first MaxOthers of the skipped strings
 }
 
 func (s *lockScan) run(ctx context.Context) error {
-	pattern := globEscaper.Replace(s.prefix) + "*"
+	pattern := globEscaper.Replace(s.search.Prefix) + "*"
 	if err := s.each(ctx, ReservedPrefix+"*}:{*}"+queueInfix+pattern, "zset", s.addQueues); err != nil {
 		return err
 	}
 	err := s.each(ctx, pattern, "string", s.addStrings)
-	if s.found.Skipped <= s.maxOthers {
+	if s.found.Skipped <= s.search.MaxOthers {
 		s.found.Skipped = 0
 		for _, key := range s.others {
 			s.found.Keys[key] = false
@@ -104,7 +112,11 @@ func (s *lockScan) addStrings(ctx context.Context, keys []string) error {
 	pipeline := s.master.Pipeline()
 	starts := make([]*redis.StringCmd, len(keys))
 	for i, key := range keys {
-		starts[i] = pipeline.GetRange(ctx, key, 0, randomDigits)
+		end := int64(randomDigits)
+		if s.search.CountMarks && jobmark.IsNamedByRecipe(key) { // the note of a mark ends its token
+			end = maxValue - 1
+		}
+		starts[i] = pipeline.GetRange(ctx, key, 0, end)
 	}
 	_, err := pipeline.Exec(ctx)
 	_, isReply := errors.AsType[redis.Error](err)
@@ -131,9 +143,11 @@ func (s *lockScan) addString(key string, start *redis.StringCmd) error {
 	case known:
 	case err == nil && !ours:
 		s.found.Skipped++
-		if s.found.Skipped <= s.maxOthers {
+		if s.found.Skipped <= s.search.MaxOthers {
 			s.others = append(s.others, key)
 		}
+	case err == nil && s.search.CountMarks && jobmark.Is(key, start.Val()):
+		s.found.Marks++
 	case err == nil, link.HasCode(err, "MOVED", "ASK", "TRYAGAIN"): // a later read follows the redirect
 		s.found.Keys[key] = false
 	case link.HasCode(err, "WRONGTYPE"): // replaced since the scan

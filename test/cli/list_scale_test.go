@@ -39,3 +39,22 @@ func TestList_ManyKeys(t *testing.T) {
 	s.Client.ACLSetUser(t.Context(), "locker", "-scan")
 	b.run("redlock list", 78, "scan")
 }
+
+// Without --marks, many marks are read once and only counted. The record of a release is not, and a lock with the name
+// of a mark is listed.
+func TestList_ManyMarks(t *testing.T) {
+	const marks = 20000
+	b := newBed(t, 0)
+	s := b.add(servers.Options{})
+	token := strings.Repeat("0", 32) + "@worker:1"
+	populate := `for i = 1, ARGV[1] do redis.call('SET', 'job:run:' .. i, ARGV[2], 'EX', 3600) end return 1`
+	require.NoError(t, s.Client.Eval(t.Context(), populate, nil, marks, token+" (mark)").Err())
+	s.Client.Set(t.Context(), "job:run:gone:cleared:"+token[:16], token+" (mark)", 0)
+	s.Client.Set(t.Context(), "job:run:lock", token, 0)
+	for _, flags := range []string{"", "--all"} {
+		require.NoError(t, s.Client.ConfigResetStat(t.Context()).Err())
+		b.run("redlock list "+flags, 0, "job:run:lock", "worker", fmt.Sprint("not shown: ", marks, ";"))
+		reads := s.Client.InfoMap(t.Context(), "commandstats").Item("Commandstats", "cmdstat_getrange")
+		require.Equal(t, "the reads are "+reads, strings.HasPrefix(reads, fmt.Sprint("calls=", marks+4, ",")), true)
+	}
+}
