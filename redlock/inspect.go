@@ -21,13 +21,15 @@ import (
 // [State.Locked], it returns the partial state together with [ErrNoQuorum].
 func (m *Manager) Inspect(ctx context.Context, resource string) (state State, err error) {
 	state.Locked, err = m.query(ctx, "inspect", resource, func(key string) vote.Votes {
-		keys := m.read(ctx, key)
+		var waiters *vote.Round
+		keys := m.quorum.RunWith(ctx, m.quorum.NewCalls, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL), vote.Tally.Complete,
+			func() { waiters = m.quorum.Send(node.Waiters(key)) }).Votes()
 		state = m.newState(m.cfg.resource(key), keys)
 		if keys.Tally().MajorityReplied() {
-			state.Waiters, state.Waiting = m.listOwners(ctx, node.Waiters(key))
+			state.Waiters, state.Waiting = m.listOwners(ctx, waiters)
 		}
 		if state.Shared {
-			state.Readers, state.Reading = m.listOwners(ctx, node.Readers(key))
+			state.Readers, state.Reading = m.listOwners(ctx, m.quorum.Send(node.Readers(key)))
 		}
 		return keys
 	})
@@ -39,10 +41,9 @@ func (m *Manager) read(ctx context.Context, key string) vote.Votes {
 	return m.quorum.RunOnAll(ctx, node.Read(key, ""), m.cfg.timeouts(m.cfg.TTL))
 }
 
-// listOwners returns the owners of the first waiters or readers that op lists, and the number of all.
+// listOwners returns the owners of the first waiters or readers that a round lists, and the number of all.
 // It returns none if no majority of the nodes replies.
-func (m *Manager) listOwners(ctx context.Context, op node.Op) (owners []string, total int) {
-	r := m.quorum.Send(op)
+func (m *Manager) listOwners(ctx context.Context, r *vote.Round) (owners []string, total int) {
 	if !r.Wait(ctx, m.advisoryTimeouts(), vote.Tally.Decided).Won() {
 		return nil, 0
 	}

@@ -209,10 +209,10 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) (listi
 			locks[i] = l.describe(resource, found)
 			isMark[i] = holdsMark(key, found)
 			if queued[key] {
-				locks[i].Waiters, locks[i].Waiting = l.m.listOwners(ctx, node.Waiters(key))
+				locks[i].Waiters, locks[i].Waiting = l.m.listOwners(ctx, l.m.quorum.Send(node.Waiters(key)))
 			}
 			if locks[i].Shared {
-				locks[i].Readers, locks[i].Reading = l.m.listOwners(ctx, node.Readers(key))
+				locks[i].Readers, locks[i].Reading = l.m.listOwners(ctx, l.m.quorum.Send(node.Readers(key)))
 			}
 			return nil
 		})
