@@ -29,11 +29,12 @@ type Status struct {
 // longer. Its key is Name+":run::status" on Manager, and it holds no token and no text of an error.
 //
 // The status is advisory: the job's function does not wait for it, and no call fails because of it. The end of a run
-// waits for a majority to store it, for a second at most. A run can therefore be missing, or be shown as interrupted,
-// after the nodes have lost their data, after an outage or [redlock.Manager.Close] at its end, or if it loses or
-// releases its lock early. Processes with a version of this library that lacks Status record nothing.
+// waits for a majority to store it, for a second at most, which counts toward [redlock.WithMaxHold]. A run can be
+// missing, or be shown as interrupted, after the nodes have lost their data, after an outage or [redlock.Manager.Close]
+// at its end, or if it loses or releases its lock early. Processes with a version of this library that lacks Status
+// record nothing.
 func (j Job) Status(ctx context.Context) (Status, error) {
-	if err := j.checkName(); err != nil {
+	if err := checkName(j.Manager, j.Name); err != nil {
 		return Status{}, err
 	}
 	status, version, err := j.readStatus(ctx)
@@ -41,6 +42,7 @@ func (j Job) Status(ctx context.Context) (Status, error) {
 		return status, err
 	}
 	lock, err := j.Manager.Inspect(ctx, j.Name)
+	// A caller-chosen token shows no owner, so it may be the run's.
 	mayBeOwner := func(n redlock.NodeState) bool { return n.Foreign || n.Token != "" && n.Owner == status.LastRun.Owner }
 	switch {
 	case slices.ContainsFunc(lock.Nodes, mayBeOwner):
@@ -83,7 +85,7 @@ func (j Job) readStatus(ctx context.Context) (s Status, version int64, err error
 func (j Job) writeStatus(s Status, version int64, wait time.Duration) {
 	text, err := json.Marshal(storedStatus{storeRun(s.LastRun), storeRun(s.LastSuccess), s.ConsecutiveFailures})
 	if err == nil { // else a clock is beyond the year 9999
-		ttl := max(keyRetention, j.Retention, j.Period, 2*j.Period) // the product can overflow
+		ttl := max(keyRetention, j.Retention, j.Period, 2*j.Period) // j.Period counts if the product overflows
 		core.WriteStatus(j.Manager, j.statusName(), version, string(text), ttl, wait)
 	}
 }

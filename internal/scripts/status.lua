@@ -5,8 +5,10 @@
 -- ARGV[3] its TTL in milliseconds
 -- Returns the version and the status that it has found, or 0 and an empty string.
 local prefix = 'redlock-status:'
+-- A status has under 8 kB. A much longer reply would end the connection.
+local max_member = 24000
 local member, version = member_at(KEYS[1], 0)
-if member and (string.sub(member, 1, #prefix) ~= prefix or #member > 24000 or member_at(KEYS[1], 1)) then
+if member and (string.sub(member, 1, #prefix) ~= prefix or #member > max_member or member_at(KEYS[1], 1)) then
   return redis.error_reply('WRONGTYPE the key holds another sorted set')
 end
 if ARGV[1] + 0 > (version or 0) then
