@@ -77,6 +77,23 @@ func (s *sample) once() error {
 	return errOf(recipes.Once{Manager: s.m, Name: s.name, Period: day}.Do(s.ctx, noWork))
 }
 
+// takeTurns has 16 goroutines contend, and counts the mean of their turns.
+func (s *sample) takeTurns(opts ...redlock.LockOption) error {
+	const goroutines, turns = 16, 2
+	var callers errgroup.Group
+	for range goroutines {
+		callers.Go(func() (err error) {
+			for i := 0; i < turns && err == nil; i++ {
+				err = s.do(opts...)
+			}
+			return err
+		})
+	}
+	err := callers.Wait()
+	s.start = time.Now().Add(-time.Since(s.start) / (goroutines * turns))
+	return err
+}
+
 func (s *sample) ten() (names []string) {
 	for i := range 10 {
 		names = append(names, fmt.Sprint(s.name, "-", i))
@@ -142,7 +159,13 @@ var samples = map[string][]func(*sample) error{
 	"A finished message, at least once": {again(func(s *sample) error { return s.message(true) })},
 	"A run of a Job, at least once":     {func(s *sample) error { return s.job(true) }},
 	"A run of a Job, at most once":      {func(s *sample) error { return s.job(false) }},
-	"Any other trigger of a Job that has run; Job.Status": {
+	"The first such trigger of another manager, which then remembers the mark": {func(s *sample) error {
+		s.restart(errOf(recipes.Job{Manager: s.n.manager(), Name: s.name, Period: day}.Run(s.ctx, noWork)))
+		return s.job(false)
+	}},
+	"Each turn of 16 goroutines on one key":    {func(s *sample) error { return s.takeTurns() }},
+	"Each turn of 16 goroutines on one permit": {func(s *sample) error { return s.takeTurns(redlock.WithPermits(1)) }},
+	"A trigger of any other Job that has run; Job.Status": {
 		again(func(s *sample) error { return s.job(false) }),
 		again(func(s *sample) error { return s.job(true) }),
 		again(func(s *sample) error { return s.message(false) }),
