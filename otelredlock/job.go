@@ -34,7 +34,7 @@ const (
 // one that has failed or has taken 10 seconds. To find the cause, call [recipes.Job.Status].
 //
 // The function stop removes the job from the gauges, ends the goroutine and waits for it. It may be called more than
-// once. Closing the job's manager does not replace it.
+// once. Call it even if the job's manager has been closed.
 //
 // ObserveJob returns a [*redlock.ConfigError] for an invalid argument. Any other error comes from the meter provider.
 func ObserveJob(job recipes.Job, maxAge time.Duration, opts ...Option) (stop func(), err error) {

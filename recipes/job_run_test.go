@@ -44,7 +44,8 @@ func TestRunFromContext(t *testing.T) {
 		faketime.Sleep(2 * time.Hour)
 		var got recipes.Run
 		start := time.Now()
-		wantStart(t, true)(row.call(t.Context(), periodic(row.period, n.start(redlock.Config{Owner: "web"}).m), keepRun(&got)))
+		m := n.start(redlock.Config{Owner: "web"}).m
+		wantStart(t, true)(row.call(t.Context(), periodic(row.period, m), keepRun(&got)))
 		require.Between(t, "StartedAt", got.StartedAt.Sub(start), 0, time.Since(start))
 		require.Equal(t, "the run", got, recipes.Run{
 			ID: row.id, ScheduledAt: row.scheduledAt, Owner: row.owner, StartedAt: got.StartedAt, State: recipes.Running,

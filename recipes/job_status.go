@@ -21,8 +21,8 @@ type Status struct {
 }
 
 // Status returns the status of the job, on any machine. It uses only Manager and Name. It returns
-// [redlock.ErrNoQuorum] if too few nodes reply or the ACL denies the key, and a *[redlock.ConfigError] if that key holds
-// other data.
+// [redlock.ErrNoQuorum] if too few nodes reply or the ACL denies the key, and a *[redlock.ConfigError] if that key
+// holds other data.
 //
 // Every run records the status, unless it has [redlock.WithPermits], or is one of [Job.RunKey] without a Period, which
 // may be a message. The nodes keep it for 35 days after the last run, or for two periods or the Retention if that is

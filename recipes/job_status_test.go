@@ -119,8 +119,8 @@ func TestStatus_Failures(t *testing.T) {
 	})
 }
 
-// A run whose process is killed is interrupted once its lock has expired, even if someone else has the lock by then. Two
-// in turn count as two failures.
+// A run whose process is killed is interrupted once its lock has expired, even if someone else has the lock by then.
+// Two in turn count as two failures.
 func TestStatus_Interrupted(t *testing.T) {
 	onOneAndThree(t, func(t *testing.T, n *network) {
 		reader := n.manager()

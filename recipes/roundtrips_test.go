@@ -149,9 +149,11 @@ var samples = map[string][]func(*sample) error{
 		func(s *sample) error { return errOf(s.m.Inspect(s.ctx, s.held.Resource())) },
 		func(s *sample) error { return errOf(recipes.NewElection(s.m, s.held.Resource()).Leader(s.ctx)) },
 	},
-	"ForceUnlock":                       {func(s *sample) error { return s.m.ForceUnlock(s.ctx, s.held.Resource()) }},
-	"List of one lock":                  {func(s *sample) error { return errOf(s.m.List(s.ctx, s.held.Resource())) }},
-	"ForceUnlockAll of one lock":        {func(s *sample) error { return errOf(s.m.ForceUnlockAll(s.ctx, s.held.Resource())) }},
+	"ForceUnlock":      {func(s *sample) error { return s.m.ForceUnlock(s.ctx, s.held.Resource()) }},
+	"List of one lock": {func(s *sample) error { return errOf(s.m.List(s.ctx, s.held.Resource())) }},
+	"ForceUnlockAll of one lock": {func(s *sample) error {
+		return errOf(s.m.ForceUnlockAll(s.ctx, s.held.Resource()))
+	}},
 	"Admit":                             {func(s *sample) error { return s.m.Admit(s.ctx) }},
 	"Close with one lock":               {func(s *sample) error { return s.m.Close(s.ctx) }},
 	"A new message, at least once":      {func(s *sample) error { return s.message(true) }},

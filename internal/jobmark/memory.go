@@ -16,7 +16,8 @@ type Job struct {
 	Kind Kind
 }
 
-// A Kind ranks the jobs when a [Memory] is full. A job displaces those of its own and of lower kinds, but no periodic one.
+// A Kind ranks the jobs when a [Memory] is full. A job displaces those of its own and of lower kinds, but no periodic
+// one.
 type Kind int
 
 // The kinds of job.

@@ -61,7 +61,7 @@ func promotionTime(r *link.Reply, epoch uint64) time.Time {
 	if strings.Contains(string(r.Field("flags").Text), "failover_in_progress") {
 		return time.Now()
 	}
-	millis, err := strconv.ParseUint(string(r.Field("role-reported-time").Text), 10, 32) // over 49 days count as no failover
+	millis, err := strconv.ParseUint(string(r.Field("role-reported-time").Text), 10, 32) // 49 days at most
 	if err != nil || epoch == 0 {
 		return time.Time{}
 	}
