@@ -15,6 +15,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -33,13 +34,13 @@ func TestAnnounced_Unreachable(t *testing.T) {
 		cases[kind+"/silent"] = testCase{kind: kind, silent: true}
 		cases[kind+"/NodeTimeout"] = testCase{kind, true, 250 * time.Millisecond}
 	}
-	forEachCase(t, 1, redlock.Config{}, cases, func(t *testing.T, r *rig, c testCase) {
-		announced := r.net.StartCluster(t, 3).Shards()[0].Master().Address()
+	rig.ForEachCase(t, 1, redlock.Config{}, cases, func(t *testing.T, r *rig.Rig, c testCase) {
+		announced := r.Net.StartCluster(t, 3).Shards()[0].Master().Address()
 		target := announced
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			switch {
 			case address == published:
-				return r.net.DialContext(ctx, network, target)
+				return r.Net.DialContext(ctx, network, target)
 			case c.silent:
 				<-ctx.Done()
 				return nil, ctx.Err()
@@ -50,7 +51,7 @@ func TestAnnounced_Unreachable(t *testing.T) {
 		node := redlock.Node{Cluster: []string{published}, Dialer: dial}
 		switch c.kind {
 		case "Sentinel":
-			target = r.net.StartSentinel(t, "10.9.9.1:26379", announced).Address()
+			target = r.Net.StartSentinel(t, "10.9.9.1:26379", announced).Address()
 			node = redlock.Node{Sentinels: []string{published}, Master: fakeredis.MasterName, Dialer: dial}
 		case "member":
 			node = redlock.Node{Host: published, Dialer: dial}
@@ -63,7 +64,7 @@ func TestAnnounced_Unreachable(t *testing.T) {
 			node = redlock.Client(client)
 		}
 		var log strings.Builder
-		m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: c.nodeTimeout},
+		m := r.NewManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: c.nodeTimeout},
 			redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		_, first := m.TryLock(t.Context(), "a")
 		faketime.Sleep(3 * time.Second)

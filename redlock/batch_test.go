@@ -16,12 +16,13 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // batchRig is a rig whose manager's writes can be held up.
 type batchRig struct {
-	*rig
+	*rig.Rig
 	held atomic.Pointer[chan struct{}]
 }
 
@@ -41,8 +42,8 @@ func (c heldConn) Write(b []byte) (int, error) {
 func (r *batchRig) holdWrites() (resume func()) {
 	held := make(chan struct{})
 	r.held.Store(&held)
-	for range len(r.nodes) + 1 {
-		go r.Ping(r.t.Context())
+	for range len(r.Nodes) + 1 {
+		go r.Ping(r.T.Context())
 		synctest.Wait()
 	}
 	return func() { close(held) }
@@ -51,12 +52,12 @@ func (r *batchRig) holdWrites() (resume func()) {
 // withBatches runs f on two nodes, in the databases 0 and 1, on which the manager has tried batching.
 func withBatches(t *testing.T, prepare func(*fakeredis.Node), f func(t *testing.T, r *batchRig)) {
 	t.Helper()
-	bubble(t, 2, redlock.Config{}, func(t *testing.T, plain *rig) {
-		r := &batchRig{rig: plain}
+	rig.Bubble(t, 2, redlock.Config{}, func(t *testing.T, plain *rig.Rig) {
+		r := &batchRig{Rig: plain}
 		if prepare != nil {
-			each(r.nodes, prepare)
+			rig.Each(r.Nodes, prepare)
 		}
-		r.Manager = r.newManager(r.config())
+		r.Manager = r.NewManager(r.config())
 		require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		f(t, r)
 	})
@@ -64,11 +65,11 @@ func withBatches(t *testing.T, prepare func(*fakeredis.Node), f func(t *testing.
 
 func (r *batchRig) config() redlock.Config {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := r.net.DialContext(ctx, network, address)
+		conn, err := r.Net.DialContext(ctx, network, address)
 		return heldConn{conn, r}, err
 	}
 	return redlock.Config{
-		NodeTimeout: shortTimeout.NodeTimeout,
+		NodeTimeout: rig.ShortTimeout.NodeTimeout,
 		TTL:         time.Hour,
 		Nodes:       []redlock.Node{{Host: "10.0.0.1", Dialer: dial}, {Host: "10.0.0.2", DB: 1, Dialer: dial}},
 	}
@@ -77,14 +78,14 @@ func (r *batchRig) config() redlock.Config {
 // lockMany acquires the resources 0 to 39.
 func (r *batchRig) lockMany(opts ...redlock.LockOption) (locks []*redlock.Lock) {
 	for i := range 40 {
-		locks = append(locks, r.mustLock(r.Manager, strconv.Itoa(i), opts...))
+		locks = append(locks, r.MustLock(r.Manager, strconv.Itoa(i), opts...))
 	}
 	return locks
 }
 
 // unlockAtOnce returns the error of each Unlock.
 func (r *batchRig) unlockAtOnce(locks []*redlock.Lock) []error {
-	return r.atOnce(locks, func(lock *redlock.Lock) error { return lock.Unlock(r.t.Context()) })
+	return r.atOnce(locks, func(lock *redlock.Lock) error { return lock.Unlock(r.T.Context()) })
 }
 
 // atOnce calls f for all locks while no write ends, so that their releases are sure to meet.
@@ -95,7 +96,7 @@ func (r *batchRig) atOnce(locks []*redlock.Lock, f func(*redlock.Lock) error) []
 	for i, lock := range locks {
 		callers.Go(func() { errs[i] = f(lock) })
 	}
-	faketime.Advance(rtt)
+	faketime.Advance(rig.RTT)
 	resume()
 	callers.Wait()
 	synctest.Wait()
@@ -105,10 +106,10 @@ func (r *batchRig) atOnce(locks []*redlock.Lock, f func(*redlock.Lock) error) []
 func isBatch(c fakeredis.Command) bool { return c.Name == "EVALSHA" && c.Args[1] == "40" }
 
 func (r *batchRig) requireBatch(want bool) {
-	r.t.Helper()
-	for i, node := range r.nodes {
+	r.T.Helper()
+	for i, node := range r.Nodes {
 		if got := slices.ContainsFunc(node.Commands(), isBatch); got != want {
-			r.t.Fatalf("node %d executed a batch: %v, want %v", i, got, want)
+			r.T.Fatalf("node %d executed a batch: %v, want %v", i, got, want)
 		}
 	}
 }
@@ -117,7 +118,7 @@ func (r *batchRig) requireBatch(want bool) {
 func TestBatch_Results(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
-		locks, node := r.lockMany(redlock.WithFence()), r.nodes[0]
+		locks, node := r.lockMany(redlock.WithFence()), r.Nodes[0]
 		node.Set("3", "thief", 0)
 		node.Do("DEL", "5", "7")
 		node.Do("LPUSH", "7", "data")
@@ -136,12 +137,12 @@ func TestBatch_Results(t *testing.T) {
 func TestBatch_Notifies(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
-		locks, other := r.lockMany(), r.newManager(r.config())
+		locks, other := r.lockMany(), r.NewManager(r.config())
 		require.NoError(t, other.Ping(t.Context())) // a manager subscribes only on connected nodes
-		won := r.lockAsync(other, "9")
-		faketime.Advance(rtt)
+		won := r.LockAsync(other, "9")
+		faketime.Advance(rig.RTT)
 		require.NoError(t, errors.Join(r.unlockAtOnce(locks)...))
-		faketime.Advance(rtt)
+		faketime.Advance(rig.RTT)
 		require.Equal(t, "waiters with the lock", len(won), 1)
 		r.requireBatch(true)
 	})
@@ -152,9 +153,9 @@ func TestBatch_KeyOrder(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
 		unlockAnd := func(next func(*redlock.Lock) error) error {
-			return r.atOnce([]*redlock.Lock{r.mustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
+			return r.atOnce([]*redlock.Lock{r.MustLock(r.Manager, "a")}, func(lock *redlock.Lock) error {
 				go lock.Unlock(t.Context())
-				faketime.Sleep(rtt / 2)
+				faketime.Sleep(rig.RTT / 2)
 				return next(lock)
 			})[0]
 		}
@@ -176,7 +177,7 @@ func TestBatch_Failure(t *testing.T) {
 	} {
 		withBatches(t, nil, func(t *testing.T, r *batchRig) {
 			locks := r.lockMany()
-			r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+			r.Nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 				if isBatch(c) {
 					a.Reply = reply
 				}
@@ -184,7 +185,7 @@ func TestBatch_Failure(t *testing.T) {
 			})
 			err := r.unlockAtOnce(locks)[0]
 			faketime.Advance(5 * time.Second)
-			if left := r.nodes[0].Keys(); len(left) > 0 || !errors.Is(err, want) {
+			if left := r.Nodes[0].Keys(); len(left) > 0 || !errors.Is(err, want) {
 				t.Errorf("reply %q: Unlock = %v and the keys are %q, want %v and none", reply, err, left, want)
 			}
 		})
@@ -216,11 +217,11 @@ func TestBatch_NotThroughProxy(t *testing.T) {
 func TestBatch_AfterScriptFlush(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
-		r.nodes[0].ScriptFlush()
+		r.Nodes[0].ScriptFlush()
 		for range 3 { // the batch that fails, one with the source, and one by its digest again
 			require.NoError(t, errors.Join(r.unlockAtOnce(r.lockMany())...))
 		}
-		if sent := r.nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {
+		if sent := r.Nodes[0].Commands(); !isBatch(sent[len(sent)-1]) {
 			t.Error("the last releases were sent one by one, want a batch")
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -103,7 +104,7 @@ func (b *breaker) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 }
 
 func (b *breaker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return pipelineHook(b.call).ProcessPipelineHook(next)
+	return rig.PipelineHook(b.call).ProcessPipelineHook(next)
 }
 
 // A breakerSetup is a way in which an application has a breaker.
@@ -125,47 +126,47 @@ var breakerSetups = map[string]breakerSetup{
 }
 
 // use replaces the rig's manager with one on a client that has b.
-func (s breakerSetup) use(r *rig, b *breaker) *redis.Client {
+func (s breakerSetup) use(r *rig.Rig, b *breaker) *redis.Client {
 	if s.denied {
-		r.nodes[0].SetACL("+@all", "&*", "~*job*")
+		r.Nodes[0].SetACL("+@all", "&*", "~*job*")
 	}
 	var client *redis.Client
 	if s.hook {
-		client = r.newClient(redis.Options{})
+		client = r.NewClient(redis.Options{})
 		client.AddHook(b)
 	} else {
-		client = r.newClient(redis.Options{Limiter: b})
+		client = r.NewClient(redis.Options{Limiter: b})
 	}
 	var given redis.UniversalClient = client
 	if s.opaque {
 		given = struct{ redis.UniversalClient }{client}
 	}
-	r.Manager = r.newManager(onClient(given))
+	r.Manager = r.NewManager(rig.OnClient(given))
 	return client
 }
 
 // After an outage, the manager's probes do not keep a circuit breaker open, for locks or for the application.
 func TestClient_BreakerCloses(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, breakerSetups, func(t *testing.T, r *rig, setup breakerSetup) {
+	rig.ForEachCase(t, 1, redlock.Config{}, breakerSetups, func(t *testing.T, r *rig.Rig, setup breakerSetup) {
 		b := new(breaker)
 		client := setup.use(r, b)
-		r.setRoundTrip(rtt)
-		require.NoError(t, r.Do(t.Context(), "job", noWork))
+		r.SetRoundTrip(rig.RTT)
+		require.NoError(t, r.Do(t.Context(), "job", rig.NoWork))
 
-		r.nodes[0].Kill()
-		require.ErrorIs(t, r.Do(t.Context(), "job", noWork), redlock.ErrNoQuorum)
+		r.Nodes[0].Kill()
+		require.ErrorIs(t, r.Do(t.Context(), "job", rig.NoWork), redlock.ErrNoQuorum)
 		require.ErrorIs(t, b.err(), errBreakerOpen)
-		r.nodes[0].Start()
+		r.Nodes[0].Start()
 		faketime.Advance(3 * breakerPeriod)
 
 		for range 10 {
 			require.NoError(t, b.err())
-			require.NoError(t, r.Do(t.Context(), "job", noWork))
+			require.NoError(t, r.Do(t.Context(), "job", rig.NoWork))
 			require.NoError(t, client.Set(t.Context(), "data of a job", 1, 0).Err())
 			faketime.Advance(time.Second)
 		}
-		probed := countCommands(r.nodes[0], "PEXPIRE") > 0
+		probed := rig.CountCommands(r.Nodes[0], "PEXPIRE") > 0
 		require.Equal(t, "the node has executed a probe", probed, !setup.denied)
 	})
 }
@@ -175,17 +176,17 @@ func TestClient_BreakerCloses(t *testing.T) {
 func TestClient_BreakerIgnoresReplies(t *testing.T) {
 	t.Parallel()
 	setups := map[string]breakerSetup{"limiter": {}, "hook": {hook: true}}
-	forEachCase(t, 1, redlock.Config{}, setups, func(t *testing.T, r *rig, setup breakerSetup) {
-		r.nodes[0].SetACL("+@all", "~*")
+	rig.ForEachCase(t, 1, redlock.Config{}, setups, func(t *testing.T, r *rig.Rig, setup breakerSetup) {
+		r.Nodes[0].SetACL("+@all", "~*")
 		b := &breaker{ignoresReplies: true}
-		writer := r.newManager(onClient(setup.use(r, b)))
-		r.connect()
-		r.nodes[0].ScriptFlush()
-		reader := r.mustLock(r.Manager, "job", redlock.WithShared())
-		won := r.lockAsync(writer, "job")
+		writer := r.NewManager(rig.OnClient(setup.use(r, b)))
+		r.Connect()
+		r.Nodes[0].ScriptFlush()
+		reader := r.MustLock(r.Manager, "job", redlock.WithShared())
+		won := r.LockAsync(writer, "job")
 		faketime.Advance(time.Second)
-		r.mustUnlock(reader)
-		r.mustUnlock(require.Receive(t, "the writer's lock", won))
+		r.MustUnlock(reader)
+		r.MustUnlock(require.Receive(t, "the writer's lock", won))
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		require.Equal(t, "the breaker has opened", !b.openedAt.IsZero(), false)

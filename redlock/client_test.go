@@ -20,33 +20,10 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
-
-// pipelineHook intercepts pipelines only. Lock commands are sent in
-// pipelines, so hooks need not implement ProcessHook.
-type pipelineHook func(cmds []redis.Cmder, next func() error) error
-
-func (pipelineHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (pipelineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-
-func (h pipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return h(cmds, func() error { return next(ctx, cmds) })
-	}
-}
-
-// beforeEach returns a hook that calls f with each command before it is sent.
-func beforeEach(f func(redis.Cmder)) pipelineHook {
-	return func(cmds []redis.Cmder, next func() error) error {
-		for _, cmd := range cmds {
-			f(cmd)
-		}
-		return next()
-	}
-}
 
 // streamedPassword is a StreamingCredentialsProvider whose password never changes.
 type streamedPassword string
@@ -67,17 +44,17 @@ var clientKinds = map[string]clientKind{
 }
 
 // manager protects the nodes with a password and returns a manager on clients of this kind.
-func (k clientKind) manager(r *rig, dial dialer, hooks ...redis.Hook) *redlock.Manager {
+func (k clientKind) manager(r *rig.Rig, dial rig.Dialer, hooks ...redis.Hook) *redlock.Manager {
 	var cfg redlock.Config
-	for i, node := range r.nodes {
+	for i, node := range r.Nodes {
 		node.SetPassword("secret")
-		opts := redis.Options{Addr: nodeAddress(i), Dialer: dial}
+		opts := redis.Options{Addr: rig.NodeAddress(i), Dialer: dial}
 		if k.streaming {
 			opts.StreamingCredentialsProvider = streamedPassword("secret")
 		} else {
 			opts.Password = "secret"
 		}
-		client := r.newClient(opts)
+		client := r.NewClient(opts)
 		for _, hook := range hooks {
 			client.AddHook(hook)
 		}
@@ -90,19 +67,19 @@ func (k clientKind) manager(r *rig, dial dialer, hooks ...redis.Hook) *redlock.M
 		}
 		cfg.Nodes = append(cfg.Nodes, redlock.Client(given))
 	}
-	return r.newManager(cfg)
+	return r.NewManager(cfg)
 }
 
 // useLocks acquires, extends, inspects and releases "job" with various options. It calls
 // held each time that it holds the lock.
-func useLocks(r *rig, m *redlock.Manager, held func()) {
+func useLocks(r *rig.Rig, m *redlock.Manager, held func()) {
 	for _, opts := range [][]redlock.LockOption{nil, {redlock.WithToken("mine")}, {redlock.WithFence()}} {
-		lock := r.mustLock(m, "job", opts...)
-		require.NoError(r.t, lock.Extend(r.t.Context(), time.Minute))
-		_, err := m.Inspect(r.t.Context(), "job")
-		require.NoError(r.t, err)
+		lock := r.MustLock(m, "job", opts...)
+		require.NoError(r.T, lock.Extend(r.T.Context(), time.Minute))
+		_, err := m.Inspect(r.T.Context(), "job")
+		require.NoError(r.T, err)
 		held()
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		faketime.Advance(3 * time.Second) // an idle connection may return to the pool
 	}
 }
@@ -124,54 +101,42 @@ func prefixKeys(cmd redis.Cmder) {
 	}
 }
 
-// limiter is a redis.Limiter that refuses everything while it is set.
-type limiter struct{ atomic.Bool }
-
-func (l *limiter) Allow() error {
-	if l.Load() {
-		return errors.New("rate limit exceeded")
-	}
-	return nil
-}
-
-func (*limiter) ReportResult(error) {}
-
 // A client's node votes again after an outage, and keeps no key of a failed attempt.
 func TestClient_ServerReturns(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[0].Kill()
-		r.nodes[1].Pause()
+	rig.OnClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.Nodes[0].Kill()
+		r.Nodes[1].Pause()
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
 		faketime.Advance(10 * time.Second)
-		r.clearFaults(0)
-		r.clearFaults(1)
-		faketime.Advance(cleanupTime)
-		r.requireKeys("a", 0)
-		r.mustLock(r.Manager, "a")
-		r.requireKeys("a", 3)
+		r.ClearFaults(0)
+		r.ClearFaults(1)
+		faketime.Advance(rig.CleanupTime)
+		r.RequireKeys("a", 0)
+		r.MustLock(r.Manager, "a")
+		r.RequireKeys("a", 3)
 	})
 }
 
 // A client whose dialer ignores its context does not hold up a call.
 func TestClient_DialerHangs(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		var hangs atomic.Bool
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			if hangs.Load() { // it ignores ctx
 				faketime.Sleep(5 * time.Second)
 			}
-			return r.net.DialContext(ctx, network, address)
+			return r.Net.DialContext(ctx, network, address)
 		}
-		m := r.newManager(onClient(r.newClient(redis.Options{Dialer: dial})))
-		r.mustUnlock(r.mustLock(m, "a"))
+		m := r.NewManager(rig.OnClient(r.NewClient(redis.Options{Dialer: dial})))
+		r.MustUnlock(r.MustLock(m, "a"))
 		hangs.Store(true)
-		r.nodes[0].Kill()
+		r.Nodes[0].Kill()
 		for range 3 {
 			start := time.Now()
 			_, err := m.TryLock(t.Context(), "a")
@@ -185,43 +150,43 @@ func TestClient_DialerHangs(t *testing.T) {
 // A server that has restarted as a replica does not vote through a client.
 func TestClient_Replica(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[0].Kill()
-		r.nodes[0].SetRole("slave")
-		r.nodes[0].Start()
-		r.nodes[1].Kill()
+	rig.OnClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.Nodes[0].Kill()
+		r.Nodes[0].SetRole("slave")
+		r.Nodes[0].Start()
+		r.Nodes[1].Kill()
 		faketime.Advance(20 * time.Second)
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		r.nodes[0].SetRole("master")
+		r.Nodes[0].SetRole("master")
 		faketime.Advance(20 * time.Second)
-		r.mustLock(r.Manager, "b")
+		r.MustLock(r.Manager, "b")
 	})
 }
 
 // Two clients that have come to lead to one server have one vote.
 func TestClient_SameServer(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		var moved atomic.Bool // the name of the first server leads to the second one now
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			if address == nodeAddress(0) && moved.Load() {
-				address = nodeAddress(1)
+			if address == rig.NodeAddress(0) && moved.Load() {
+				address = rig.NodeAddress(1)
 			}
-			return r.net.DialContext(ctx, network, address)
+			return r.Net.DialContext(ctx, network, address)
 		}
 		var nodes []redlock.Node
-		for i := range r.nodes {
-			nodes = append(nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i), Dialer: dial})))
+		for i := range r.Nodes {
+			nodes = append(nodes, redlock.Client(r.NewClient(redis.Options{Addr: rig.NodeAddress(i), Dialer: dial})))
 		}
-		mine := r.newManager(redlock.Config{Nodes: nodes})
+		mine := r.NewManager(redlock.Config{Nodes: nodes})
 		require.NoError(t, mine.Ping(t.Context()))
-		r.nodes[1].FailWith("set", "OOM command not allowed when used memory > 'maxmemory'.")
-		r.mustLock(r.Manager, "a") // on the first and the third
-		r.nodes[1].FailWith("set", "")
+		r.Nodes[1].FailWith("set", "OOM command not allowed when used memory > 'maxmemory'.")
+		r.MustLock(r.Manager, "a") // on the first and the third
+		r.Nodes[1].FailWith("set", "")
 		moved.Store(true)
-		r.nodes[0].KillClients() // of the user's client, too
+		r.Nodes[0].KillClients() // of the user's client, too
 		if second, err := mine.TryLock(t.Context(), "a"); err == nil {
 			t.Errorf("TryLock = %v with one server of three, want an error", second)
 		}
@@ -231,11 +196,11 @@ func TestClient_SameServer(t *testing.T) {
 // A client without a read timeout loses at most one connection to a silent server.
 func TestClient_SilentServer(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		client := r.newClient(redis.Options{ReadTimeout: -1})
-		m := r.newManager(onClient(client))
-		r.mustUnlock(r.mustLock(m, "a"))
-		r.nodes[0].Pause()
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		client := r.NewClient(redis.Options{ReadTimeout: -1})
+		m := r.NewManager(rig.OnClient(client))
+		r.MustUnlock(r.MustLock(m, "a"))
+		r.Nodes[0].Pause()
 		_, err := m.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		faketime.Advance(time.Minute)
@@ -246,42 +211,42 @@ func TestClient_SilentServer(t *testing.T) {
 // A Limiter that refuses commands makes a call wait. It does not take the node down.
 func TestClient_Limiter(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		refusing := new(limiter)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		refusing := new(rig.Limiter)
 		a := newApplication(r, redis.Options{Limiter: refusing})
-		handshakes := countCommands(r.nodes[0], "SCRIPT")
+		handshakes := rig.CountCommands(r.Nodes[0], "SCRIPT")
 		refusing.Store(true)
 		time.AfterFunc(1800*time.Millisecond, func() { refusing.Store(false) })
-		r.mustUnlock(r.mustLock(a.Manager, "a"))
-		require.Equal(t, "SCRIPT commands", countCommands(r.nodes[0], "SCRIPT"), handshakes)
-		r.requireKeys("a", 0)
+		r.MustUnlock(r.MustLock(a.Manager, "a"))
+		require.Equal(t, "SCRIPT commands", rig.CountCommands(r.Nodes[0], "SCRIPT"), handshakes)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Every script has an argument where a hook that prefixes keys looks for one, even that of Ping.
 func TestClient_HookExpectsKey(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		a := newApplication(r, redis.Options{})
-		a.client.AddHook(beforeEach(func(cmd redis.Cmder) {
+		a.client.AddHook(rig.BeforeEach(func(cmd redis.Cmder) {
 			if strings.HasPrefix(cmd.Name(), "eval") && len(cmd.Args()) < 4 {
 				t.Errorf("the hook got %q, want an argument after numkeys", cmd.Args())
 			}
 		}))
-		before := countCommands(r.nodes[0], "EVALSHA")
+		before := rig.CountCommands(r.Nodes[0], "EVALSHA")
 		require.NoError(t, a.Ping(t.Context()))
-		r.mustUnlock(r.mustLock(a.Manager, "a"))
-		require.Equal(t, "scripts", countCommands(r.nodes[0], "EVALSHA")-before, 3)
+		r.MustUnlock(r.MustLock(a.Manager, "a"))
+		require.Equal(t, "scripts", rig.CountCommands(r.Nodes[0], "EVALSHA")-before, 3)
 	})
 }
 
 // The client's hooks see each command for a lock exactly once.
 func TestClient_HooksSeeCommands(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
+	rig.ForEachCase(t, 1, redlock.Config{}, clientKinds, func(t *testing.T, r *rig.Rig, kind clientKind) {
 		var mu sync.Mutex
 		var seen, received []string
-		m := kind.manager(r, r.net.DialContext, beforeEach(func(cmd redis.Cmder) {
+		m := kind.manager(r, r.Net.DialContext, rig.BeforeEach(func(cmd redis.Cmder) {
 			mu.Lock()
 			defer mu.Unlock()
 			if slices.Contains(cmd.Args(), "job") {
@@ -289,7 +254,7 @@ func TestClient_HooksSeeCommands(t *testing.T) {
 			}
 		}))
 		useLocks(r, m, func() {})
-		for _, c := range r.nodes[0].Commands() {
+		for _, c := range r.Nodes[0].Commands() {
 			if slices.Contains(c.Args, "job") {
 				received = append(received, fmt.Sprint(strings.ToLower(c.Name), c.Args))
 			}
@@ -305,15 +270,15 @@ func TestClient_HooksSeeCommands(t *testing.T) {
 // With a hook that prefixes keys, every operation uses the prefixed key and no other.
 func TestClient_PrefixHook(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
-		m := kind.manager(r, r.net.DialContext, beforeEach(prefixKeys))
+	rig.ForEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig.Rig, kind clientKind) {
+		m := kind.manager(r, r.Net.DialContext, rig.BeforeEach(prefixKeys))
 		useLocks(r, m, func() {
-			r.requireKeys("app:job", 3)
-			r.requireKeys("job", 0)
+			r.RequireKeys("app:job", 3)
+			r.RequireKeys("job", 0)
 		})
 		var callers sync.WaitGroup
 		for i := range 50 { // concurrent releases may be batched
-			lock := r.mustLock(m, fmt.Sprint("job", i))
+			lock := r.MustLock(m, fmt.Sprint("job", i))
 			callers.Go(func() {
 				faketime.Sleep(time.Second)
 				if err := lock.Unlock(t.Context()); err != nil {
@@ -323,7 +288,7 @@ func TestClient_PrefixHook(t *testing.T) {
 		}
 		callers.Wait()
 		synctest.Wait()
-		for _, node := range r.nodes {
+		for _, node := range r.Nodes {
 			for _, key := range node.Keys() {
 				if !strings.HasPrefix(key, "app:") || strings.Contains(key, "job") {
 					t.Errorf("unexpected key %q", key)
@@ -339,9 +304,9 @@ func TestClient_PrefixHook(t *testing.T) {
 // List, ListAll and ForceUnlockAll miss the locks behind a hook that prefixes keys.
 func TestClient_PrefixHookHidesLocks(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		useClient(r, redis.Options{}).AddHook(beforeEach(prefixKeys))
-		r.mustLock(r.Manager, "job")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		rig.UseClient(r, redis.Options{}).AddHook(rig.BeforeEach(prefixKeys))
+		r.MustLock(r.Manager, "job")
 		for _, list := range []func(context.Context, string) (redlock.Listing, error){r.List, r.ListAll} {
 			listing, err := list(t.Context(), "job")
 			require.NoError(t, err)
@@ -350,7 +315,7 @@ func TestClient_PrefixHookHidesLocks(t *testing.T) {
 		released, err := r.ForceUnlockAll(t.Context(), "job")
 		require.NoError(t, err)
 		require.Equal(t, "released locks", released, 0)
-		r.requireKeys("app:job", 1)
+		r.RequireKeys("app:job", 1)
 	})
 }
 
@@ -363,11 +328,11 @@ func TestClient_PrefixHookFullPool(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.WaitsForPool(t)
-			bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-				ctx, node := t.Context(), r.nodes[0]
-				client := useClient(r, options)
-				client.AddHook(beforeEach(prefixKeys))
-				r.connect()
+			rig.Bubble(t, 1, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig.Rig) {
+				ctx, node := t.Context(), r.Nodes[0]
+				client := rig.UseClient(r, options)
+				client.AddHook(rig.BeforeEach(prefixKeys))
+				r.Connect()
 				node.OnCommand(slowCommands(busy))
 				withFullPool := func(call func()) {
 					var load sync.WaitGroup
@@ -392,11 +357,11 @@ func TestClient_PrefixHookFullPool(t *testing.T) {
 
 				for _, opts := range [][]redlock.LockOption{nil, {redlock.WithFence()}, {redlock.WithShared()}} {
 					var lock *redlock.Lock
-					withFullPool(func() { lock = r.mustLock(r.Manager, "job", opts...) })
-					r.requireKeys("app:job", 1)
-					withFullPool(func() { r.mustExtend(lock, 2*time.Minute) })
-					withFullPool(func() { r.mustUnlock(lock) })
-					r.requireKeys("app:job", 0)
+					withFullPool(func() { lock = r.MustLock(r.Manager, "job", opts...) })
+					r.RequireKeys("app:job", 1)
+					withFullPool(func() { r.MustExtend(lock, 2*time.Minute) })
+					withFullPool(func() { r.MustUnlock(lock) })
+					r.RequireKeys("app:job", 0)
 				}
 				for _, c := range node.Commands() {
 					if strings.Contains(fmt.Sprint(c.Args), "app:app:") || slices.Contains(c.Args, "job") {
@@ -412,20 +377,20 @@ func TestClient_PrefixHookFullPool(t *testing.T) {
 // and the manager recovers when the hook stops.
 func TestClient_InterferingHook(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]func(next func() error) error{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]func(next func() error) error{
 		"fails":   func(func() error) error { return errors.New("circuit open") },
 		"skips":   func(func() error) error { return nil },
 		"repeats": func(next func() error) error { return errors.Join(next(), next()) },
-	}, func(t *testing.T, r *rig, interfere func(func() error) error) {
+	}, func(t *testing.T, r *rig.Rig, interfere func(func() error) error) {
 		var active atomic.Bool
 		active.Store(true)
-		m := clientKind{}.manager(r, r.net.DialContext, pipelineHook(func(cmds []redis.Cmder, next func() error) error {
+		m := clientKind{}.manager(r, r.Net.DialContext, rig.PipelineHook(func(cmds []redis.Cmder, next func() error) error {
 			if active.Load() && slices.Contains(cmds[0].Args(), "held") {
 				return interfere(next)
 			}
 			return next()
 		}))
-		r.nodes[0].Set("held", "another process", time.Minute)
+		r.Nodes[0].Set("held", "another process", time.Minute)
 		var callers sync.WaitGroup
 		callers.Go(func() {
 			if _, err := m.TryLock(t.Context(), "held", redlock.WithTTL(time.Second)); err == nil {
@@ -437,56 +402,56 @@ func TestClient_InterferingHook(t *testing.T) {
 		callers.Wait()
 		active.Store(false)
 		faketime.Advance(5 * time.Second)
-		r.mustUnlock(r.mustLock(m, "job"))
+		r.MustUnlock(r.MustLock(m, "job"))
 	})
 }
 
 // Every kind of client authenticates, at first and after the server restarts.
 func TestClient_Reconnect(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, clientKinds, func(_ *testing.T, r *rig, kind clientKind) {
-		m := kind.manager(r, r.net.DialContext)
-		lock := r.mustLock(m, "job", redlock.WithTTL(time.Minute))
-		r.nodes[0].Kill()
-		r.nodes[0].Start()
-		_ = m.Ping(r.t.Context()) // may find the broken connection
+	rig.ForEachCase(t, 1, redlock.Config{}, clientKinds, func(_ *testing.T, r *rig.Rig, kind clientKind) {
+		m := kind.manager(r, r.Net.DialContext)
+		lock := r.MustLock(m, "job", redlock.WithTTL(time.Minute))
+		r.Nodes[0].Kill()
+		r.Nodes[0].Start()
+		_ = m.Ping(r.T.Context()) // may find the broken connection
 		faketime.Advance(5 * time.Second)
-		r.mustUnlock(lock)
-		r.requireKeys("job", 0)
+		r.MustUnlock(lock)
+		r.RequireKeys("job", 0)
 	})
 }
 
 // A server gets no second vote when the pool of another node's client reconnects to it.
 func TestClient_PoolChangesServer(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
+	rig.ForEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig.Rig, kind clientKind) {
 		var moved atomic.Bool
 		m := kind.manager(r, func(ctx context.Context, network, address string) (net.Conn, error) {
-			if address == nodeAddress(0) && moved.Load() {
-				address = nodeAddress(1)
+			if address == rig.NodeAddress(0) && moved.Load() {
+				address = rig.NodeAddress(1)
 			}
-			return r.net.DialContext(ctx, network, address)
+			return r.Net.DialContext(ctx, network, address)
 		})
-		lock := r.mustLock(m, "job")
+		lock := r.MustLock(m, "job")
 		moved.Store(true)
-		r.nodes[0].Kill()
-		r.nodes[2].Kill()
-		pipeline := r.clients[0].Pipeline() // the application's traffic makes the pool reconnect
+		r.Nodes[0].Kill()
+		r.Nodes[2].Kill()
+		pipeline := r.Clients[0].Pipeline() // the application's traffic makes the pool reconnect
 		pipeline.Ping(t.Context())
 		_, err := pipeline.Exec(t.Context())
 		require.NoError(t, err)
 		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrNoQuorum)
 		moved.Store(false)
-		r.nodes[1].KillClients()
+		r.Nodes[1].KillClients()
 	})
 }
 
 // The library names the client's own protocol in HELLO, because some servers otherwise switch to RESP2.
 func TestClient_HelloKeepsProtocol(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		for _, c := range r.nodes[0].Commands() {
+	rig.OnClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
+		for _, c := range r.Nodes[0].Commands() {
 			if c.Name == "HELLO" && (len(c.Args) == 0 || c.Args[0] != "2") {
 				t.Errorf("a RESP2 client sent HELLO %q", c.Args)
 			}
@@ -497,44 +462,44 @@ func TestClient_HelloKeepsProtocol(t *testing.T) {
 // A client without a read timeout recovers from repeated silent losses.
 func TestClient_NoReadTimeout(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		useClient(r, redis.Options{ReadTimeout: -1})
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		rig.UseClient(r, redis.Options{ReadTimeout: -1})
 		for range 5 {
-			require.NoError(t, r.Do(t.Context(), "b", noWork))
-			each(r.nodes, (*fakeredis.Node).DropConnections)
-			_ = r.Do(t.Context(), "a", noWork)
+			require.NoError(t, r.Do(t.Context(), "b", rig.NoWork))
+			rig.Each(r.Nodes, (*fakeredis.Node).DropConnections)
+			_ = r.Do(t.Context(), "a", rig.NoWork)
 			faketime.Sleep(time.Minute)
 		}
-		r.nodes[0].KillClients()
+		r.Nodes[0].KillClients()
 	})
 }
 
 // A release waits for its delayed acquire, although the pool has other connections.
 func TestClient_KeyOrder(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, redlock.Config{}, func(_ *testing.T, r *rig) {
-		r.connect()
+	rig.OnClients(t, 3, redlock.Config{}, func(_ *testing.T, r *rig.Rig) {
+		r.Connect()
 		var delayed atomic.Bool
-		r.nodes[2].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+		r.Nodes[2].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if strings.HasPrefix(c.Name, "EVAL") && !delayed.Swap(true) {
 				a.Delay = 100 * time.Millisecond
 			}
 			return a
 		})
-		lock := r.mustLock(r.Manager, "a")
+		lock := r.MustLock(r.Manager, "a")
 		faketime.Advance(10 * time.Millisecond) // at first, a command for any key would wait for that pipeline
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		faketime.Advance(100 * time.Millisecond)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // If the server rejects a client that has only a user name, the error shows where a password goes.
 func TestClient_PasswordAsUser(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].SetPassword("sesame")
-		err := r.newManager(onClient(r.newClient(redis.Options{Username: "sesame"}))).Ping(t.Context())
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].SetPassword("sesame")
+		err := r.NewManager(rig.OnClient(r.NewClient(redis.Options{Username: "sesame"}))).Ping(t.Context())
 		require.ErrorContains(t, err, "redis://:password@host")
 		require.Equal(t, "the error has the word", strings.Contains(err.Error(), "sesame"), false)
 	})
@@ -543,18 +508,18 @@ func TestClient_PasswordAsUser(t *testing.T) {
 // A job finds its mark through a hook that rewrites only the keys of scripts, and without the permission for GETRANGE.
 func TestClient_HookForScripts(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig, kind clientKind) {
-		m := kind.manager(r, r.net.DialContext, beforeEach(func(cmd redis.Cmder) {
+	rig.ForEachCase(t, 3, redlock.Config{}, clientKinds, func(t *testing.T, r *rig.Rig, kind clientKind) {
+		m := kind.manager(r, r.Net.DialContext, rig.BeforeEach(func(cmd redis.Cmder) {
 			if strings.HasPrefix(cmd.Name(), "eval") {
 				prefixKeys(cmd)
 			}
 		}))
-		each(r.nodes, func(n *fakeredis.Node) { n.Deny("getrange") })
+		rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Deny("getrange") })
 		for _, want := range []bool{true, false} {
-			ran, err := recipes.Job{Manager: m, Name: "job", AtLeastOnce: true}.RunKey(t.Context(), "key", noWork)
+			ran, err := recipes.Job{Manager: m, Name: "job", AtLeastOnce: true}.RunKey(t.Context(), "key", rig.NoWork)
 			require.NoError(t, err)
 			require.Equal(t, "ran", ran, want)
 		}
-		r.requireKeys("app:job"+markSuffix, 3)
+		r.RequireKeys("app:job"+rig.MarkSuffix, 3)
 	})
 }

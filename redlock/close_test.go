@@ -16,6 +16,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -23,16 +24,16 @@ import (
 // return ErrClosed.
 func TestClose_ReleasesEverything(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(0, 0, 0)
 		resumed, err := r.Resume(t.Context(), "a", "mine")
 		require.NoError(t, err)
-		lock := r.mustLock(r.Manager, "b")
+		lock := r.MustLock(r.Manager, "b")
 		for range 2 {
 			require.NoError(t, r.Close(t.Context()))
 		}
-		r.requireKeys("a", 0)
-		r.requireKeys("b", 0)
+		r.RequireKeys("a", 0)
+		r.RequireKeys("b", 0)
 		errs := callAll(t.Context(), r.Manager)
 		_, errs["IsHeld"] = lock.IsHeld(t.Context())
 		errs["Extend"], errs["Unlock"] = lock.Extend(t.Context(), 0), lock.Unlock(t.Context())
@@ -43,10 +44,10 @@ func TestClose_ReleasesEverything(t *testing.T) {
 		}
 		require.Equal(t, "Err", lock.Err(), redlock.ErrReleased)
 		require.Equal(t, "resumed.Err", resumed.Err(), redlock.ErrReleased)
-		if r.clients == nil {
-			require.Equal(t, "connections", len(r.nodes[0].Conns()), 0)
+		if r.Clients == nil {
+			require.Equal(t, "connections", len(r.Nodes[0].Conns()), 0)
 		}
-		for _, client := range r.clients {
+		for _, client := range r.Clients {
 			require.NoError(t, client.Ping(t.Context()).Err())
 		}
 	})
@@ -55,11 +56,11 @@ func TestClose_ReleasesEverything(t *testing.T) {
 // Close ends the calls in progress with ErrClosed, and leaves none of their keys.
 func TestClose_CallsInProgress(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "held")
-		r.nodes[0].Set("taken", "somebody", 0)
-		r.nodes[1].Set("taken", "somebody", 0)
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "held")
+		r.Nodes[0].Set("taken", "somebody", 0)
+		r.Nodes[1].Set("taken", "somebody", 0)
+		rig.Each(r.Nodes[:2], func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
 		calls := map[string]func(ctx context.Context) error{
 			"TryLock": func(ctx context.Context) error { _, err := r.TryLock(ctx, "a"); return err },
 			"Lock":    func(ctx context.Context) error { _, err := r.Lock(ctx, "taken"); return err },
@@ -69,7 +70,7 @@ func TestClose_CallsInProgress(t *testing.T) {
 			"Extend":  func(ctx context.Context) error { return lock.Extend(ctx, 0) },
 			"Inspect": func(ctx context.Context) error { _, err := r.Inspect(ctx, "a"); return err },
 		}
-		ctx := withTimeout(t, time.Minute)
+		ctx := rig.WithTimeout(t, time.Minute)
 		var ended sync.WaitGroup
 		for name, call := range calls {
 			ended.Go(func() {
@@ -82,7 +83,7 @@ func TestClose_CallsInProgress(t *testing.T) {
 		require.NoError(t, r.Close(t.Context()))
 		ended.Wait()
 		for _, resource := range []string{"a", "b", "held"} {
-			r.requireKeys(resource, 0)
+			r.RequireKeys(resource, 0)
 		}
 	})
 }
@@ -91,9 +92,9 @@ func TestClose_CallsInProgress(t *testing.T) {
 // first.
 func TestClose_Deadline(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		r.nodes[0].Pause()
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
+		r.Nodes[0].Pause()
 		start := time.Now()
 		second := make(chan time.Duration, 1)
 		go func() {
@@ -103,40 +104,40 @@ func TestClose_Deadline(t *testing.T) {
 			}
 			second <- time.Since(start)
 		}()
-		err := r.Close(withTimeout(t, time.Second))
+		err := r.Close(rig.WithTimeout(t, time.Second))
 		took := time.Since(start)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, "10.0.0.1:6379")
 		require.Between(t, "duration of the first Close", took, time.Second, 1500*time.Millisecond)
-		requireAtLeast(t, "duration of the second Close", <-second, took)
+		rig.RequireAtLeast(t, "duration of the second Close", <-second, took)
 	})
 }
 
 // With a canceled context, Close still sends the releases that wait behind another command.
 func TestClose_CanceledBehindCommand(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
 		asking := make(chan struct{}) // the releases wait behind this
 		go func() { defer close(asking); _, _ = r.IsLocked(context.Background(), "a") }()
 		synctest.Wait()
-		_ = r.Close(canceledContext(t))
+		_ = r.Close(rig.CanceledContext(t))
 		<-asking
 		faketime.Advance(time.Second)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Close does not wait beyond its deadline for a function of the user's.
 func TestClose_BlockedUserCode(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(0)
 		done := make(chan struct{})
 		ping := func(n redlock.Node) *redlock.Manager {
 			n.Host = "10.0.0.1"
-			m := r.newManager(redlock.Config{Nodes: []redlock.Node{n}})
+			m := r.NewManager(redlock.Config{Nodes: []redlock.Node{n}})
 			_ = m.Ping(t.Context())
 			return m
 		}
@@ -149,15 +150,15 @@ func TestClose_BlockedUserCode(t *testing.T) {
 				return ping(redlock.Node{Dialer: dial})
 			},
 			"a pause": func() *redlock.Manager {
-				m := r.newManager(redlock.Config{})
+				m := r.NewManager(redlock.Config{})
 				go func() {
 					_, _ = m.Lock(t.Context(), "a", redlock.WithBackoff(func(int) time.Duration { <-done; return 0 }))
 				}()
 				return m
 			},
 			"a hook": func() *redlock.Manager {
-				m := r.newManager(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Lost: func(redlock.LockEvent) { <-done }}))
-				r.mustLock(m, "b", redlock.WithTTL(time.Second))
+				m := r.NewManager(redlock.Config{}, redlock.WithHooks(redlock.Hooks{Lost: func(redlock.LockEvent) { <-done }}))
+				r.MustLock(m, "b", redlock.WithTTL(time.Second))
 				faketime.Advance(2 * time.Second)
 				return m
 			},
@@ -179,18 +180,18 @@ func TestClose_BlockedUserCode(t *testing.T) {
 // Without a deadline, Close takes at most 2s and names the nodes that did not confirm.
 func TestClose_NoDeadline(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string]func(r *rig){
-		"killed":        func(r *rig) { r.nodes[0].Kill() },
-		"paused":        func(r *rig) { r.nodes[0].Pause() },
-		"client closed": func(r *rig) { _ = r.clients[0].Close() },
+	for name, fault := range map[string]func(r *rig.Rig){
+		"killed":        func(r *rig.Rig) { r.Nodes[0].Kill() },
+		"paused":        func(r *rig.Rig) { r.Nodes[0].Pause() },
+		"client closed": func(r *rig.Rig) { _ = r.Clients[0].Close() },
 	} {
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithNoExpiry()}} {
 			t.Run(fmt.Sprintf("%s, no expiry %v", name, opts != nil), func(t *testing.T) {
-				onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+				rig.OnClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 					if name != "client closed" {
-						r.Manager = r.newManager(redlock.Config{})
+						r.Manager = r.NewManager(redlock.Config{})
 					}
-					r.mustLock(r.Manager, "a", opts...)
+					r.MustLock(r.Manager, "a", opts...)
 					fault(r)
 					faketime.Advance(time.Second)
 					ctx, cancel := context.WithCancel(t.Context()) // without a deadline
@@ -198,8 +199,8 @@ func TestClose_NoDeadline(t *testing.T) {
 					start := time.Now()
 					err := r.Close(ctx)
 					require.Between(t, "elapsed time", time.Since(start), 0, 2*time.Second)
-					require.ErrorContains(t, err, nodeAddress(0))
-					require.Equal(t, "the error names a healthy node", strings.Contains(err.Error(), nodeAddress(1)), false)
+					require.ErrorContains(t, err, rig.NodeAddress(0))
+					require.Equal(t, "the error names a healthy node", strings.Contains(err.Error(), rig.NodeAddress(1)), false)
 				})
 			})
 		}
@@ -209,8 +210,8 @@ func TestClose_NoDeadline(t *testing.T) {
 // Close does not wait for an Extend that has panicked.
 func TestClose_AfterPanic(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		defer func() {
 			if recover() == nil {
 				t.Error("Extend accepted a nil context, want a panic")
@@ -226,14 +227,14 @@ func TestClose_AfterPanic(t *testing.T) {
 func TestClose_StalledBatch(t *testing.T) {
 	t.Parallel()
 	withBatches(t, nil, func(t *testing.T, r *batchRig) {
-		lock := r.mustLock(r.Manager, "a")
-		r.setRoundTrip(rtt)
+		lock := r.MustLock(r.Manager, "a")
+		r.SetRoundTrip(rig.RTT)
 		go r.Ping(t.Context()) // with that in flight the links' writers stall, and no call that Close waits for
 		synctest.Wait()
 		time.AfterFunc(time.Second/2, r.holdWrites())
 		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
 		require.NoError(t, r.Close(t.Context()))
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
@@ -241,11 +242,11 @@ func TestClose_StalledBatch(t *testing.T) {
 func TestClose_RacingDetach(t *testing.T) {
 	t.Parallel()
 	for range 5 {
-		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.connect()
+		rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			r.Connect()
 			var locks []*redlock.Lock
 			for i := range 100 {
-				locks = append(locks, r.mustLock(r.Manager, fmt.Sprint("a", i)))
+				locks = append(locks, r.MustLock(r.Manager, fmt.Sprint("a", i)))
 			}
 			done := make(chan struct{})
 			var detached []*redlock.Lock
@@ -261,7 +262,7 @@ func TestClose_RacingDetach(t *testing.T) {
 			<-done
 			synctest.Wait()
 			for _, l := range detached {
-				r.requireKeys(l.Resource(), 3)
+				r.RequireKeys(l.Resource(), 3)
 			}
 		})
 		if t.Failed() {
@@ -274,13 +275,13 @@ func TestClose_RacingDetach(t *testing.T) {
 func TestClose_RacingExpiry(t *testing.T) {
 	t.Parallel()
 	for range 5 {
-		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
+		rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			old := r.MustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
 			successor := resumeElsewhere(r, old)
 			faketime.Sleep(time.Until(old.Until())) // its timer is due at this moment, too
 			require.NoError(t, r.Close(t.Context()))
 			require.ErrorIs(t, old.Err(), redlock.ErrExpired)
-			r.requireKeys("a", 3)
+			r.RequireKeys("a", 3)
 			require.NoError(t, successor.Err())
 		})
 		if t.Failed() {
@@ -292,19 +293,19 @@ func TestClose_RacingExpiry(t *testing.T) {
 // Close succeeds after a token was used twice on a node that denies CLIENT KILL.
 func TestClose_ReusedToken(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[2].Deny("client|kill")
-		r.connect()
-		r.nodes[2].Pause()
-		r.mustUnlock(r.mustLock(r.Manager, "b"))
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[2].Deny("client|kill")
+		r.Connect()
+		r.Nodes[2].Pause()
+		r.MustUnlock(r.MustLock(r.Manager, "b"))
 		faketime.Advance(6 * time.Second) // the connection is given up
-		r.nodes[2].Resume()
+		r.Nodes[2].Resume()
 		faketime.Advance(2 * time.Second)
-		r.connect()
+		r.Connect()
 		faketime.Advance(12 * time.Second) // what was sent on it has expired
-		r.nodes[2].SetDelay(5*time.Millisecond, 5*time.Millisecond)
+		r.Nodes[2].SetDelay(5*time.Millisecond, 5*time.Millisecond)
 		for range 2 {
-			r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute)))
+			r.MustUnlock(r.MustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(time.Minute)))
 		}
 		require.NoError(t, r.Close(t.Context()))
 	})
@@ -313,26 +314,26 @@ func TestClose_ReusedToken(t *testing.T) {
 // Silent Sentinels do not make a Close with a canceled context fail.
 func TestClose_SilentSentinels(t *testing.T) {
 	t.Parallel()
-	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
+	rig.BehindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig.Rig, fakes []*fakeredis.Sentinel) {
 		requireMaster(r, 0)
 		for _, f := range fakes {
 			f.Pause()
 		}
 		faketime.Advance(1050 * time.Millisecond) // a query is in flight
-		require.NoError(t, r.Close(canceledContext(t)))
+		require.NoError(t, r.Close(rig.CanceledContext(t)))
 	})
 }
 
 // Close releases a key whose previous command is still in flight.
 func TestClose_TokenBehindCommand(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		l := r.mustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(2*time.Second))
-		r.setRoundTrip(150 * time.Millisecond)
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		l := r.MustLock(r.Manager, "a", redlock.WithToken("job"), redlock.WithTTL(2*time.Second))
+		r.SetRoundTrip(150 * time.Millisecond)
 		go r.IsLocked(t.Context(), l.Resource())
 		faketime.Sleep(time.Millisecond)
 		require.NoError(t, r.Close(context.Background()))
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
@@ -341,25 +342,25 @@ func TestClose_CanceledWorkers(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{
 		"generated": nil,
-		"token":     {jobToken},
-		"no expiry": permanentJob,
+		"token":     {rig.JobToken},
+		"no expiry": rig.PermanentJob,
 	} {
 		for step := range 12 {
 			t.Run(fmt.Sprint(name, "/", step), func(t *testing.T) {
-				onBothTransports(t, 3, func(t *testing.T, r *rig) {
-					r.connect()
-					r.setRoundTrip(rtt)
+				rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+					r.Connect()
+					r.SetRoundTrip(rig.RTT)
 					ctx, cancel := context.WithCancel(t.Context())
 					var jobs atomic.Int64
 					job := func(ctx context.Context, _ *redlock.Lock) error {
 						jobs.Add(1)
-						faketime.Sleep(rtt)
+						faketime.Sleep(rig.RTT)
 						return ctx.Err()
 					}
 					var workers sync.WaitGroup
 					for i := range 16 {
 						workers.Go(func() {
-							faketime.Sleep(time.Duration(i) * rtt / 16)
+							faketime.Sleep(time.Duration(i) * rig.RTT / 16)
 							for ctx.Err() == nil {
 								if err := r.Do(ctx, fmt.Sprint("job", i), job, opts...); err != nil && ctx.Err() == nil {
 									t.Errorf("Do = %v before the cancellation, want nil", err)
@@ -368,12 +369,12 @@ func TestClose_CanceledWorkers(t *testing.T) {
 							}
 						})
 					}
-					faketime.Sleep(5*rtt + time.Duration(step)*rtt/2)
+					faketime.Sleep(5*rig.RTT + time.Duration(step)*rig.RTT/2)
 					cancel()
 					require.NoError(t, r.Close(t.Context()))
 					workers.Wait()
-					requireAtLeast(t, "jobs", jobs.Load(), 1)
-					for _, node := range r.nodes {
+					rig.RequireAtLeast(t, "jobs", jobs.Load(), 1)
+					for _, node := range r.Nodes {
 						if keys := node.Keys(); len(keys) > 0 {
 							t.Errorf("keys after Close = %q, want none", keys)
 						}
@@ -389,23 +390,23 @@ func TestClose_HungNode(t *testing.T) {
 	t.Parallel()
 	for name, connected := range map[string]bool{"before the handshake": false, "after it": true} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 				if connected {
-					r.mustUnlock(r.mustLock(r.Manager, "a"))
+					r.MustUnlock(r.MustLock(r.Manager, "a"))
 				}
-				r.nodes[2].Pause()
+				r.Nodes[2].Pause()
 				if connected {
-					r.connect()
+					r.Connect()
 				} else {
-					r.mustUnlock(r.mustLock(r.Manager, "a"))
-					r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
+					r.MustUnlock(r.MustLock(r.Manager, "a"))
+					r.MustUnlock(r.MustLock(r.Manager, "a", rig.JobToken))
 				}
 				start := time.Now()
 				require.NoError(t, r.Close(t.Context()))
 				require.Between(t, "elapsed time", time.Since(start), 0, 250*time.Millisecond)
-				r.nodes[2].Resume()
+				r.Nodes[2].Resume()
 				faketime.Advance(time.Second)
-				r.requireKeys("a", 0)
+				r.RequireKeys("a", 0)
 			})
 		})
 	}
@@ -415,17 +416,17 @@ func TestClose_HungNode(t *testing.T) {
 func TestClose_AfterStall(t *testing.T) {
 	t.Parallel()
 	for _, stall := range []time.Duration{1500 * time.Millisecond, 7 * time.Second} {
-		for name, opts := range map[string][]redlock.LockOption{"generated": nil, "token": {jobToken}} {
+		for name, opts := range map[string][]redlock.LockOption{"generated": nil, "token": {rig.JobToken}} {
 			t.Run(fmt.Sprint(stall, "/", name), func(t *testing.T) {
-				onBothTransports(t, 3, func(t *testing.T, r *rig) {
-					r.nodes[2].Deny("client|kill")
-					r.connect()
-					r.nodes[2].Pause()
-					r.mustUnlock(r.mustLock(r.Manager, "a", append(opts, redlock.WithTTL(time.Minute))...))
+				rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+					r.Nodes[2].Deny("client|kill")
+					r.Connect()
+					r.Nodes[2].Pause()
+					r.MustUnlock(r.MustLock(r.Manager, "a", append(opts, redlock.WithTTL(time.Minute))...))
 					faketime.Advance(stall)
-					r.nodes[2].Resume()
+					r.Nodes[2].Resume()
 					faketime.Advance(7 * time.Second) // the keys of a token are collected
-					r.requireKeys("a", 0)
+					r.RequireKeys("a", 0)
 					require.NoError(t, r.Close(t.Context()))
 				})
 			})
@@ -436,9 +437,9 @@ func TestClose_AfterStall(t *testing.T) {
 // Close reports the keys on a node that does not reply.
 func TestClose_UnconfirmedKeys(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		r.nodes[2].Blackhole(true)
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
+		r.Nodes[2].Blackhole(true)
 		require.ErrorIs(t, r.Close(t.Context()), context.DeadlineExceeded)
 	})
 }
@@ -446,24 +447,24 @@ func TestClose_UnconfirmedKeys(t *testing.T) {
 // A deferred Close releases the locks and succeeds although its context is canceled.
 func TestClose_CanceledContext(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		r.setRoundTrip(rtt)
-		require.NoError(t, r.Close(canceledContext(t)))
-		r.requireKeys("a", 0)
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
+		r.SetRoundTrip(rig.RTT)
+		require.NoError(t, r.Close(rig.CanceledContext(t)))
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Close reports a key that an Unlock without a reply has left to expire.
 func TestClose_RetiredKey(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", permanentJob...)
-		firstScript(r.nodes[0], fakeredis.Action{DropReply: true})
+	rig.OnClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		firstScript(r.Nodes[0], fakeredis.Action{DropReply: true})
 		_ = lock.Unlock(t.Context())
 		faketime.Advance(6 * time.Second)
-		if err := r.Close(t.Context()); err == nil || r.nodes[0].PTTL("a") <= 0 {
-			t.Errorf("Close = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
+		if err := r.Close(t.Context()); err == nil || r.Nodes[0].PTTL("a") <= 0 {
+			t.Errorf("Close = %v, and the key has the TTL %v", err, r.Nodes[0].PTTL("a"))
 		}
 	})
 }
@@ -471,28 +472,28 @@ func TestClose_RetiredKey(t *testing.T) {
 // A reset during Close leaves no key without expiry, and its release needs no permission for EVAL.
 func TestClose_NoExpiryReset(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		r.nodes[0].Deny("eval")
-		r.mustLock(r.Manager, "a", permanentJob...)
-		resetAt(r.nodes[0], 1, false)
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Deny("eval")
+		r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		resetAt(r.Nodes[0], 1, false)
 		require.NoError(t, r.Close(t.Context()))
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Close names the nodes on which a caller-chosen token may have left a key.
 func TestClose_AbandonedKeys(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		each(r.nodes[:2], (*fakeredis.Node).Pause)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).Pause)
 		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("job"), redlock.WithTTL(time.Hour))
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		faketime.Advance(5 * time.Second)
-		each(r.nodes[:2], (*fakeredis.Node).Resume)
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).Resume)
 		faketime.Advance(5 * time.Second)
-		r.requireKeys("a", 2)
-		if err := r.Close(t.Context()); !strings.HasSuffix(fmt.Sprint(err), nodeAddress(0)+", "+nodeAddress(1)) {
+		r.RequireKeys("a", 2)
+		if err := r.Close(t.Context()); !strings.HasSuffix(fmt.Sprint(err), rig.NodeAddress(0)+", "+rig.NodeAddress(1)) {
 			t.Errorf("Close = %v, want an error that ends with the two nodes", err)
 		}
 	})
@@ -501,11 +502,11 @@ func TestClose_AbandonedKeys(t *testing.T) {
 // Close reports a node on which an earlier acquire with the same token may still execute.
 func TestClose_DelayedAcquire(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Deny("client|kill")
-		r.connect()
-		each(r.nodes, (*fakeredis.Node).DropConnections)
-		r.mustUnlock(r.mustLock(r.Manager, "a", jobToken))
-		require.ErrorContains(t, r.Close(t.Context()), "unconfirmed", nodeAddress(0))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Deny("client|kill")
+		r.Connect()
+		rig.Each(r.Nodes, (*fakeredis.Node).DropConnections)
+		r.MustUnlock(r.MustLock(r.Manager, "a", rig.JobToken))
+		require.ErrorContains(t, r.Close(t.Context()), "unconfirmed", rig.NodeAddress(0))
 	})
 }

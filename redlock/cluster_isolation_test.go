@@ -14,10 +14,11 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// shardTags has a hash tag for each shard of a clusterRig, in their order.
+// shardTags has a hash tag for each shard of a rig.Cluster, in their order.
 var shardTags = []string{"{b}", "{c}", "{a}"}
 
 // A masterFault is the failure of one shard's master.
@@ -27,7 +28,7 @@ type masterFault struct {
 }
 
 // onMasterFaults runs f for each master that is to be killed or frozen, by URI and through a client.
-func onMasterFaults(t *testing.T, f func(t *testing.T, c *clusterRig, fault masterFault)) {
+func onMasterFaults(t *testing.T, f func(t *testing.T, c *rig.Cluster, fault masterFault)) {
 	t.Helper()
 	faults := map[string]func(*fakeredis.Node){"killed": (*fakeredis.Node).Kill, "frozen": (*fakeredis.Node).Pause}
 	for _, kind := range []string{"seeds", "client"} {
@@ -36,7 +37,7 @@ func onMasterFaults(t *testing.T, f func(t *testing.T, c *clusterRig, fault mast
 				t.Run(fmt.Sprintf("%s/%s-%d", kind, name, i), func(t *testing.T) {
 					t.Parallel()
 					synctest.Test(t, func(t *testing.T) {
-						c := newClusterRig(t, clusterKinds[kind])
+						c := rig.NewCluster(t, rig.ClusterKinds[kind])
 						shard := c.Shards()[i]
 						require.Equal(t, "the shard of "+tag, c.Owner(tag), shard)
 						f(t, c, masterFault{shard: i, begin: func() { fail(shard.Master()) }})
@@ -68,11 +69,11 @@ func TestCluster_HealthyShards(t *testing.T) {
 	for name, call := range clusterCalls {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			onMasterFaults(t, func(t *testing.T, c *clusterRig, fault masterFault) {
-				m := c.newManager()
+			onMasterFaults(t, func(t *testing.T, c *rig.Cluster, fault masterFault) {
+				m := c.NewManager()
 				var held []*redlock.Lock
 				for _, tag := range shardTags {
-					held = append(held, c.mustLock(m, tag, redlock.WithAutoRenew()))
+					held = append(held, c.MustLock(m, tag, redlock.WithAutoRenew()))
 				}
 				doomed := held[fault.shard]
 				healthy := slices.Delete(held, fault.shard, fault.shard+1)
@@ -81,14 +82,14 @@ func TestCluster_HealthyShards(t *testing.T) {
 				var calling sync.WaitGroup
 				defer calling.Wait()
 				defer c.Shards()[fault.shard].Failover() // so that Close can release
-				calling.Go(func() { call(withTimeout(t, 10*time.Second), m, doomed.Resource()+"other") })
+				calling.Go(func() { call(rig.WithTimeout(t, 10*time.Second), m, doomed.Resource()+"other") })
 				for i := range 24 { // for longer than the TTL
 					faketime.Advance(500 * time.Millisecond)
 					for _, lock := range healthy {
 						require.NoError(t, lock.Err())
 						start := time.Now()
-						c.mustLock(m, fmt.Sprint(lock.Resource(), i))
-						require.Between(t, "the time to acquire on a healthy shard", time.Since(start), rtt, 5*rtt)
+						c.MustLock(m, fmt.Sprint(lock.Resource(), i))
+						require.Between(t, "the time to acquire on a healthy shard", time.Since(start), rig.RTT, 5*rig.RTT)
 					}
 				}
 				require.ErrorIs(t, doomed.Err(), redlock.ErrExpired)
@@ -100,9 +101,9 @@ func TestCluster_HealthyShards(t *testing.T) {
 // Ping needs only the master of its own key. If that has failed, Ping names it, and succeeds again after the failover.
 func TestCluster_PingDuringFailover(t *testing.T) {
 	t.Parallel()
-	onMasterFaults(t, func(t *testing.T, c *clusterRig, fault masterFault) {
-		c.keyPrefix = "lock:"
-		m := c.newManager()
+	onMasterFaults(t, func(t *testing.T, c *rig.Cluster, fault masterFault) {
+		c.KeyPrefix = "lock:"
+		m := c.NewManager()
 		require.NoError(t, m.Ping(t.Context()))
 		fault.begin()
 		_, err := m.IsLocked(t.Context(), shardTags[fault.shard])
@@ -118,8 +119,8 @@ func TestCluster_PingDuringFailover(t *testing.T) {
 		}
 
 		failed.Failover()
-		faketime.Advance(recoveryTime)
-		if c.kind.client { // it may be loading its slot map from a frozen master
+		faketime.Advance(rig.RecoveryTime)
+		if c.Kind.Client { // it may be loading its slot map from a frozen master
 			faketime.Advance(defaultReadTimeout)
 		}
 		require.NoError(t, m.Ping(t.Context()))

@@ -1,192 +1,66 @@
 package redlock_test
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-	"github.com/redis/go-redis/v9/maintnotifications"
-
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// slotTag starts the resources of these tests, so that they all share one slot.
-const slotTag = "{b}"
-
-// A clusterRig is an in-memory cluster of three shards, in fake time.
-type clusterRig struct {
-	*fakeredis.Cluster
-	t     *testing.T
-	net   *fakeredis.Net
-	kind  clusterKind
-	seeds []string
-
-	// These are for new managers.
-	keyPrefix string
-	options   []redlock.Option
-
-	home, other *fakeredis.Shard // initially, home has the slot of slotTag
-}
-
-// A clusterKind is one way to configure a cluster as a node.
-type clusterKind struct {
-	client   bool // the application's ClusterClient
-	readOnly bool // of that client
-	member   bool // the plain address of one member
-	replicas int
-	shards   int // 0 means 3
-}
-
-var clusterKinds = map[string]clusterKind{
-	"seeds":           {},
-	"seeds-replicas":  {replicas: 1},
-	"member":          {member: true},
-	"client":          {client: true},
-	"client-replicas": {client: true, replicas: 1},
-	"client-readonly": {client: true, readOnly: true},
-}
-
-// onClusters runs f for each kind, in a subtest with its own bubble and cluster.
-func onClusters(t *testing.T, f func(t *testing.T, c *clusterRig)) {
-	t.Helper()
-	for name, kind := range clusterKinds {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { f(t, newClusterRig(t, kind)) })
-		})
-	}
-}
-
-func newClusterRig(t *testing.T, kind clusterKind) *clusterRig {
-	t.Cleanup(func() { faketime.Sleep(10 * time.Second) }) // go-redis does not wait for its background dials
-	c := &clusterRig{t: t, net: fakeredis.NewNet(), kind: kind}
-	c.Cluster = c.net.StartCluster(t, cmp.Or(kind.shards, 3))
-	for _, shard := range c.Shards() {
-		configureShard(shard)
-		c.seeds = append(c.seeds, shard.Master().Address())
-	}
-	c.home = c.Owner(slotTag)
-	c.other = c.Shards()[2]
-	return c
-}
-
-func configureShard(shard *fakeredis.Shard) {
-	for _, n := range []*fakeredis.Node{shard.Master(), shard.Replica()} {
-		n.SetDelay(rtt/2, rtt/2)
-		n.SetReplicas(1, 0)
-	}
-}
-
-func (c *clusterRig) addShard() *fakeredis.Shard {
-	shard := c.AddShard()
-	configureShard(shard)
-	return shard
-}
-
-// newManager returns a manager whose only node is the cluster.
-func (c *clusterRig) newManager() *redlock.Manager {
-	c.t.Helper()
-	return c.newManagerVia(c.net.DialContext)
-}
-
-func (c *clusterRig) newManagerVia(dial dialer) *redlock.Manager {
-	c.t.Helper()
-	node := redlock.Node{Cluster: c.seeds, Dialer: dial}
-	switch {
-	case c.kind.member:
-		node = redlock.Node{Host: c.seeds[1], Dialer: dial}
-	case c.kind.client:
-		node = redlock.Client(c.newClient(redis.ClusterOptions{ReadOnly: c.kind.readOnly, Dialer: dial}))
-	}
-	return c.newManagerOn(node)
-}
-
-// newClient returns a client for the cluster that is closed with the test. options must have a Dialer.
-func (c *clusterRig) newClient(options redis.ClusterOptions) *redis.ClusterClient {
-	options.Addrs = slices.Clone(c.seeds)
-	options.Protocol = 2
-	options.DisableIdentity = true
-	options.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
-	client := redis.NewClusterClient(&options)
-	c.t.Cleanup(func() { _ = client.Close() })
-	return client
-}
-
-func (c *clusterRig) newManagerOn(node redlock.Node) *redlock.Manager {
-	c.t.Helper()
-	node.Replicas = c.kind.replicas
-	m, err := redlock.New(redlock.Config{Nodes: []redlock.Node{node}, KeyPrefix: c.keyPrefix}, c.options...)
-	require.NoError(c.t, err)
-	c.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		require.NoError(c.t, m.Close(ctx))
-	})
-	return m
-}
-
-func (c *clusterRig) mustLock(m *redlock.Manager, resource string, opts ...redlock.LockOption) *redlock.Lock {
-	c.t.Helper()
-	lock, err := m.TryLock(c.t.Context(), resource, opts...)
-	require.NoError(c.t, err)
-	return lock
-}
-
 // clusterEvents are the routine changes of a cluster. Each returns when a new manager can
-// acquire a lock in the slot of slotTag.
-var clusterEvents = map[string]func(c *clusterRig){
-	"restart": func(c *clusterRig) {
-		c.home.Master().Kill()
+// acquire a lock in the slot of rig.SlotTag.
+var clusterEvents = map[string]func(c *rig.Cluster){
+	"restart": func(c *rig.Cluster) {
+		c.Home.Master().Kill()
 		faketime.Advance(outage)
-		c.home.Master().Start()
+		c.Home.Master().Start()
 	},
-	"planned-failover": func(c *clusterRig) { c.home.Failover() },
-	"killed-master": func(c *clusterRig) {
-		c.home.Master().Kill()
-		c.electReplica()
+	"planned-failover": func(c *rig.Cluster) { c.Home.Failover() },
+	"killed-master": func(c *rig.Cluster) {
+		c.Home.Master().Kill()
+		electReplica(c)
 	},
-	"frozen-master": func(c *clusterRig) {
-		c.home.Master().Pause()
-		c.electReplica()
+	"frozen-master": func(c *rig.Cluster) {
+		c.Home.Master().Pause()
+		electReplica(c)
 	},
-	"moved-name": func(c *clusterRig) {
-		c.home.Failover()
-		c.home.SwapAddresses()
+	"moved-name": func(c *rig.Cluster) {
+		c.Home.Failover()
+		c.Home.SwapAddresses()
 		faketime.Advance(outage)
-		c.net.Redirect(c.home.Replica().Address(), c.home.Master())
-		c.net.Redirect(c.home.Master().Address(), c.home.Replica())
+		c.Net.Redirect(c.Home.Replica().Address(), c.Home.Master())
+		c.Net.Redirect(c.Home.Master().Address(), c.Home.Replica())
 	},
-	"migrating":  func(c *clusterRig) { c.Migrate(slotTag, c.addShard()).MoveKeys() },
-	"scaled-out": func(c *clusterRig) { c.Migrate(slotTag, c.addShard()).Finish() },
-	"scaled-in": func(c *clusterRig) {
-		added := c.addShard()
-		c.Migrate(slotTag, added).Finish()
+	"migrating":  func(c *rig.Cluster) { c.Migrate(rig.SlotTag, c.AddShard()).MoveKeys() },
+	"scaled-out": func(c *rig.Cluster) { c.Migrate(rig.SlotTag, c.AddShard()).Finish() },
+	"scaled-in": func(c *rig.Cluster) {
+		added := c.AddShard()
+		c.Migrate(rig.SlotTag, added).Finish()
 		faketime.Advance(5 * time.Second) // a renewal makes even the idle manager follow the slot
-		c.Migrate(slotTag, c.home).Finish()
+		c.Migrate(rig.SlotTag, c.Home).Finish()
 		c.RemoveShard(added)
-		if c.kind.client {
+		if c.Kind.Client {
 			limitSlotMaps(added, 3)
 		}
 	},
-	"reset": func(c *clusterRig) { c.home.Master().KillClients() },
-	"silent-drop": func(c *clusterRig) {
+	"reset": func(c *rig.Cluster) { c.Home.Master().KillClients() },
+	"silent-drop": func(c *rig.Cluster) {
 		for _, shard := range c.Shards() {
 			shard.Master().DropConnections()
 		}
 	},
-	"paused-writes": func(c *clusterRig) {
-		unpause := c.home.Master().PauseWrites()
+	"paused-writes": func(c *rig.Cluster) {
+		unpause := c.Home.Master().PauseWrites()
 		faketime.Advance(outage)
 		unpause()
 	},
@@ -194,11 +68,11 @@ var clusterEvents = map[string]func(c *clusterRig){
 
 // clusterGrace has the grace periods that follow the events.
 var clusterGrace = map[string]time.Duration{
-	"restart":          maxClusterGrace,
-	"planned-failover": failoverGrace,
-	"killed-master":    failoverGrace,
-	"frozen-master":    failoverGrace,
-	"moved-name":       failoverGrace,
+	"restart":          rig.MaxClusterGrace,
+	"planned-failover": rig.FailoverGrace,
+	"killed-master":    rig.FailoverGrace,
+	"frozen-master":    rig.FailoverGrace,
+	"moved-name":       rig.FailoverGrace,
 }
 
 // limitSlotMaps makes the members of a removed shard refuse to send their empty slot map after n times. The
@@ -216,11 +90,11 @@ func limitSlotMaps(removed *fakeredis.Shard, n int32) {
 }
 
 // electReplica replaces a master that has stopped replying, in the steps of a real failover.
-func (c *clusterRig) electReplica() {
+func electReplica(c *rig.Cluster) {
 	faketime.Advance(outage / 2)
-	c.home.MarkFailed()
+	c.Home.MarkFailed()
 	faketime.Advance(outage / 2)
-	c.home.Failover()
+	c.Home.Failover()
 }
 
 // Every kind of cluster node recovers from every routine event. See requireRecovery. Package table has
@@ -228,20 +102,20 @@ func (c *clusterRig) electReplica() {
 func TestCluster_Recovery(t *testing.T) {
 	t.Parallel()
 	for name, event := range clusterEvents {
-		for kindName, kind := range clusterKinds {
+		for kindName, kind := range rig.ClusterKinds {
 			usualKind := kindName == "seeds" || kindName == "client"
 			if usualKind && name != "moved-name" && name != "scaled-in" {
 				continue
 			}
-			limit := recoveryTime + clusterGrace[name]
-			if kind.client && name == "frozen-master" { // the client may be loading its slot map from that master
+			limit := rig.RecoveryTime + clusterGrace[name]
+			if kind.Client && name == "frozen-master" { // the client may be loading its slot map from that master
 				limit += defaultReadTimeout
 			}
 			t.Run(name+"/"+kindName, func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
-					c := newClusterRig(t, kind)
-					requireRecovery(t, c.net, c.newManagerVia, limit, func() { event(c) })
+					c := rig.NewCluster(t, kind)
+					requireRecovery(t, c.Net, c.NewManagerVia, limit, func() { event(c) })
 				})
 			})
 		}
@@ -256,15 +130,15 @@ func TestCluster_OmittedSlots(t *testing.T) {
 			t.Run(event+"/"+kind, func(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
-					c := newClusterRig(t, clusterKinds[kind])
+					c := rig.NewCluster(t, rig.ClusterKinds[kind])
 					c.OmitSlotsAfterFailover()
-					limit := recoveryTime + clusterGrace[event]
+					limit := rig.RecoveryTime + clusterGrace[event]
 					// For a key without a master, go-redis pings another one under our mutex, which stops fake time.
 					for _, shard := range c.Shards() {
 						shard.Master().SetDelay(0, 0)
 						shard.Replica().SetDelay(0, 0)
 					}
-					requireRecovery(t, c.net, c.newManagerVia, limit, func() { clusterEvents[event](c) })
+					requireRecovery(t, c.Net, c.NewManagerVia, limit, func() { clusterEvents[event](c) })
 				})
 			})
 		}
@@ -274,15 +148,15 @@ func TestCluster_OmittedSlots(t *testing.T) {
 // A lock excludes others in every step of its slot's migration, and is released where it ends up.
 func TestCluster_Migration(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		const resource = slotTag + "a"
-		holder, rival := c.newManager(), c.newManager()
-		lock := c.mustLock(holder, resource)
-		migration := c.Migrate(slotTag, c.other)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		const resource = rig.SlotTag + "a"
+		holder, rival := c.NewManager(), c.NewManager()
+		lock := c.MustLock(holder, resource)
+		migration := c.Migrate(rig.SlotTag, c.Other)
 
 		// The redirect for a new key must not lead the next acquire away from the held one.
-		c.mustLock(rival, slotTag+"new")
-		require.Equal(t, "the target has the new key", c.other.Master().Exists(slotTag+"new"), true)
+		c.MustLock(rival, rig.SlotTag+"new")
+		require.Equal(t, "the target has the new key", c.Other.Master().Exists(rig.SlotTag+"new"), true)
 		requirelock.Taken(t, rival, resource)
 
 		for _, step := range []func(){migration.MoveKeys, migration.Finish} {
@@ -290,24 +164,24 @@ func TestCluster_Migration(t *testing.T) {
 			requirelock.Taken(t, rival, resource)
 			require.NoError(t, lock.Extend(t.Context(), 0))
 		}
-		require.Equal(t, "the target has the key", c.other.Master().Exists(resource), true)
+		require.Equal(t, "the target has the key", c.Other.Master().Exists(resource), true)
 		require.NoError(t, lock.Unlock(t.Context()))
-		require.Equal(t, "the target has the released key", c.other.Master().Exists(resource), false)
+		require.Equal(t, "the target has the released key", c.Other.Master().Exists(resource), false)
 	})
 }
 
 // A fenced acquire, which has two keys, waits for the end of a migration. Its token still increases.
 func TestCluster_FenceDuringMigration(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.newManager()
-		before := c.mustLock(m, slotTag, redlock.WithFence())
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := c.NewManager()
+		before := c.MustLock(m, rig.SlotTag, redlock.WithFence())
 		require.NoError(t, before.Unlock(t.Context()))
 
 		const duration = 650 * time.Millisecond
 		start := time.Now()
-		time.AfterFunc(duration, c.Migrate(slotTag, c.other).Finish)
-		after := c.mustLock(m, slotTag, redlock.WithFence())
+		time.AfterFunc(duration, c.Migrate(rig.SlotTag, c.Other).Finish)
+		after := c.MustLock(m, rig.SlotTag, redlock.WithFence())
 		require.Between(t, "the time to acquire", time.Since(start), duration, duration+120*time.Millisecond)
 		if after.Fence() <= before.Fence() {
 			t.Errorf("Fence = %d after the migration, want more than %d", after.Fence(), before.Fence())
@@ -318,13 +192,13 @@ func TestCluster_FenceDuringMigration(t *testing.T) {
 // An acquisition with two keys fails in a long migration, unless WithWait outlasts that.
 func TestCluster_WaitDuringMigration(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.newManager()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := c.NewManager()
 		require.NoError(t, m.Ping(t.Context()))
-		time.AfterFunc(20*time.Second, c.Migrate(slotTag, c.other).Finish)
-		_, err := m.Lock(t.Context(), slotTag, redlock.WithFence())
+		time.AfterFunc(20*time.Second, c.Migrate(rig.SlotTag, c.Other).Finish)
+		_, err := m.Lock(t.Context(), rig.SlotTag, redlock.WithFence())
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		_, err = m.Lock(t.Context(), slotTag, redlock.WithFence(), redlock.WithWait(time.Minute))
+		_, err = m.Lock(t.Context(), rig.SlotTag, redlock.WithFence(), redlock.WithWait(time.Minute))
 		require.NoError(t, err)
 	})
 }
@@ -339,18 +213,18 @@ func TestCluster_ReplicasAfterRedirect(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newClusterRig(t, clusterKinds["client-replicas"])
-				m := c.newManager()
+				c := rig.NewCluster(t, rig.ClusterKinds["client-replicas"])
+				m := c.NewManager()
 				require.NoError(t, m.Ping(t.Context()))
-				redirect(c.Migrate(slotTag, c.other))
+				redirect(c.Migrate(rig.SlotTag, c.Other))
 
-				c.other.Master().SetReplicas(0, 0)
-				_, err := m.TryLock(t.Context(), slotTag+"a")
+				c.Other.Master().SetReplicas(0, 0)
+				_, err := m.TryLock(t.Context(), rig.SlotTag+"a")
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
 				require.ErrorContains(t, err, "replica")
 
-				c.other.Master().SetReplicas(1, 0)
-				c.mustLock(m, slotTag+"b")
+				c.Other.Master().SetReplicas(1, 0)
+				c.MustLock(m, rig.SlotTag+"b")
 			})
 		})
 	}
@@ -359,55 +233,55 @@ func TestCluster_ReplicasAfterRedirect(t *testing.T) {
 // A frozen master does not delay the locks on other shards, and the error for its own names it.
 func TestCluster_FrozenShard(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
 		const elsewhere = "{a}"
-		require.Equal(t, "the shard of "+elsewhere, c.Owner(elsewhere), c.other)
-		m := c.newManager()
-		c.mustLock(m, slotTag+"warm")
-		c.mustLock(m, elsewhere+"warm")
-		c.home.Master().Pause()
-		defer c.home.Master().Resume()
+		require.Equal(t, "the shard of "+elsewhere, c.Owner(elsewhere), c.Other)
+		m := c.NewManager()
+		c.MustLock(m, rig.SlotTag+"warm")
+		c.MustLock(m, elsewhere+"warm")
+		c.Home.Master().Pause()
+		defer c.Home.Master().Resume()
 
 		failed := make(chan error, 1)
 		go func() {
-			_, err := m.TryLock(t.Context(), slotTag)
+			_, err := m.TryLock(t.Context(), rig.SlotTag)
 			failed <- err
 		}()
 		for i := range 50 {
 			faketime.Advance(callInterval)
 			start := time.Now()
-			c.mustLock(m, fmt.Sprint(elsewhere, i))
-			require.Between(t, "the time to acquire on another shard", time.Since(start), rtt, 5*rtt)
+			c.MustLock(m, fmt.Sprint(elsewhere, i))
+			require.Between(t, "the time to acquire on another shard", time.Since(start), rig.RTT, 5*rig.RTT)
 		}
 		err := require.Receive(t, "the call on the frozen shard", failed)
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.ErrorContains(t, err, "master "+c.home.Master().Address())
+		require.ErrorContains(t, err, "master "+c.Home.Master().Address())
 	})
 }
 
 // More calls for a dead master than a manager runs at a time do not delay the locks on other shards.
 func TestCluster_BurstOnDeadShard(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
 		const elsewhere = "{a}"
-		m := c.newManager()
-		c.mustLock(m, slotTag+"warm")
-		c.mustLock(m, elsewhere+"warm")
-		c.home.Master().Kill()
+		m := c.NewManager()
+		c.MustLock(m, rig.SlotTag+"warm")
+		c.MustLock(m, elsewhere+"warm")
+		c.Home.Master().Kill()
 		var calls sync.WaitGroup
 		defer calls.Wait()
 		var returned atomic.Int64
 		for i := range 15 {
 			for j := range 200 {
 				calls.Go(func() {
-					_, _ = m.IsLocked(t.Context(), fmt.Sprint(slotTag, i, j))
+					_, _ = m.IsLocked(t.Context(), fmt.Sprint(rig.SlotTag, i, j))
 					returned.Add(1)
 				})
 			}
 			faketime.Advance(callInterval)
 			start := time.Now()
-			c.mustLock(m, fmt.Sprint(elsewhere, i))
-			require.Between(t, "the time to acquire on another shard", time.Since(start), rtt, 5*rtt)
+			c.MustLock(m, fmt.Sprint(elsewhere, i))
+			require.Between(t, "the time to acquire on another shard", time.Since(start), rig.RTT, 5*rig.RTT)
 		}
 		require.Equal(t, "calls that no longer wait for the dead shard", returned.Load(), 0)
 	})
@@ -417,12 +291,12 @@ func TestCluster_BurstOnDeadShard(t *testing.T) {
 func TestCluster_SilentSeed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKinds["seeds"])
-		c.other.Master().Pause()
-		defer c.other.Master().Resume()
+		c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+		c.Other.Master().Pause()
+		defer c.Other.Master().Resume()
 		for i := range 10 { // the seeds are tried in random order
 			start := time.Now()
-			c.mustLock(c.newManager(), fmt.Sprint(slotTag, i))
+			c.MustLock(c.NewManager(), fmt.Sprint(rig.SlotTag, i))
 			require.Between(t, "the time to acquire", time.Since(start), 0, 500*time.Millisecond)
 		}
 	})
@@ -433,22 +307,22 @@ func TestCluster_WaiterFollowsSlot(t *testing.T) {
 	t.Parallel()
 	for name, returns := range map[string]bool{"moved": false, "moved back": true} {
 		t.Run(name, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				lock := c.mustLock(c.newManager(), slotTag, redlock.WithTTL(time.Hour))
-				waiter := c.newManager()
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				lock := c.MustLock(c.NewManager(), rig.SlotTag, redlock.WithTTL(time.Hour))
+				waiter := c.NewManager()
 				served := make(chan error, 1)
-				go func() { served <- waiter.Do(t.Context(), slotTag, noWork) }()
+				go func() { served <- waiter.Do(t.Context(), rig.SlotTag, rig.NoWork) }()
 				faketime.Advance(time.Second)
-				c.Migrate(slotTag, c.other).Finish()
+				c.Migrate(rig.SlotTag, c.Other).Finish()
 				if returns {
-					c.Migrate(slotTag, c.home).Finish()
+					c.Migrate(rig.SlotTag, c.Home).Finish()
 				}
 				faketime.Advance(5 * time.Second)
 
 				require.NoError(t, lock.Unlock(t.Context()))
 				released := time.Now()
 				require.NoError(t, require.Receive(t, "the waiter", served))
-				require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rtt)
+				require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rig.RTT)
 			})
 		})
 	}
@@ -458,17 +332,17 @@ func TestCluster_WaiterFollowsSlot(t *testing.T) {
 func TestCluster_RenewBesideDeadShard(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKinds["seeds"])
-		r := newRigOn(t, c.net, 2, redlock.Config{})
-		nodes := []redlock.Node{{Cluster: c.seeds}, {Host: nodeHost(0)}, {Host: nodeHost(1)}}
-		lock := r.mustLock(r.newManager(redlock.Config{Nodes: nodes}), slotTag, redlock.WithAutoRenew())
+		c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+		r := rig.NewOn(t, c.Net, 2, redlock.Config{})
+		nodes := []redlock.Node{{Cluster: c.Seeds}, {Host: rig.NodeHost(0)}, {Host: rig.NodeHost(1)}}
+		lock := r.MustLock(r.NewManager(redlock.Config{Nodes: nodes}), rig.SlotTag, redlock.WithAutoRenew())
 		faketime.Advance(time.Second)
-		c.home.Master().Kill()
-		defer c.home.Master().Start()
-		before := countCommands(r.nodes[0], "EVALSHA")
+		c.Home.Master().Kill()
+		defer c.Home.Master().Start()
+		before := rig.CountCommands(r.Nodes[0], "EVALSHA")
 		faketime.Advance(time.Minute)
 		require.NoError(t, lock.Err())
-		require.Between(t, "renewals in a minute", countCommands(r.nodes[0], "EVALSHA")-before, 18, 30)
+		require.Between(t, "renewals in a minute", rig.CountCommands(r.Nodes[0], "EVALSHA")-before, 18, 30)
 	})
 }
 
@@ -476,16 +350,16 @@ func TestCluster_RenewBesideDeadShard(t *testing.T) {
 func TestCluster_RepairAfterRestart(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKinds["seeds"])
-		r := newRigOn(t, c.net, 2, redlock.Config{})
-		nodes := []redlock.Node{{Cluster: c.seeds}, {Host: nodeHost(0)}, {Host: nodeHost(1)}}
-		r.mustLock(r.newManager(redlock.Config{Nodes: nodes, TTL: time.Hour}), slotTag, redlock.WithAutoRenew())
+		c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+		r := rig.NewOn(t, c.Net, 2, redlock.Config{})
+		nodes := []redlock.Node{{Cluster: c.Seeds}, {Host: rig.NodeHost(0)}, {Host: rig.NodeHost(1)}}
+		r.MustLock(r.NewManager(redlock.Config{Nodes: nodes, TTL: time.Hour}), rig.SlotTag, redlock.WithAutoRenew())
 		for range 2 { // a renewal can be due by chance
-			c.home.Master().Kill()
+			c.Home.Master().Kill()
 			faketime.Advance(2 * time.Minute)
-			c.home.Master().StartEmpty()
+			c.Home.Master().StartEmpty()
 			faketime.Advance(time.Second)
-			require.Equal(t, "the key is on the restarted shard", c.home.Master().Exists(slotTag), true)
+			require.Equal(t, "the key is on the restarted shard", c.Home.Master().Exists(rig.SlotTag), true)
 		}
 	})
 }
@@ -494,18 +368,18 @@ func TestCluster_RepairAfterRestart(t *testing.T) {
 func TestCluster_SemaphoreBesideDeadShard(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKinds["seeds"])
+		c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
 		name := "s"
-		for c.Owner(name) != c.home || c.Owner(name+":0") == c.home {
+		for c.Owner(name) != c.Home || c.Owner(name+":0") == c.Home {
 			name += "s"
 		}
-		m := c.newManager()
-		c.mustLock(m, name, redlock.WithPermits(1), redlock.WithTTL(time.Hour))
-		c.home.Master().Kill()
-		defer c.home.Master().Start()
+		m := c.NewManager()
+		c.MustLock(m, name, redlock.WithPermits(1), redlock.WithTTL(time.Hour))
+		c.Home.Master().Kill()
+		defer c.Home.Master().Start()
 		_, err := m.IsLocked(t.Context(), name)
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		_, err = m.Lock(withTimeout(t, time.Second), name, redlock.WithPermits(1))
+		_, err = m.Lock(rig.WithTimeout(t, time.Second), name, redlock.WithPermits(1))
 		require.ErrorIs(t, err, redlock.ErrTaken)
 	})
 }
@@ -513,31 +387,31 @@ func TestCluster_SemaphoreBesideDeadShard(t *testing.T) {
 // A lone call that waits for a dead shard goes on as soon as the manager has found its master.
 func TestCluster_WaitingCall(t *testing.T) {
 	t.Parallel()
-	for name, mend := range map[string]func(*clusterRig){
-		"restart":  func(c *clusterRig) { c.home.Master().Start() },
-		"failover": func(c *clusterRig) { c.home.Failover() },
+	for name, mend := range map[string]func(*rig.Cluster){
+		"restart":  func(c *rig.Cluster) { c.Home.Master().Start() },
+		"failover": func(c *rig.Cluster) { c.Home.Failover() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newClusterRig(t, clusterKinds["seeds"])
-				m := c.newManager()
-				c.mustLock(m, slotTag+"warm")
-				dead := c.home.Master()
+				c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+				m := c.NewManager()
+				c.MustLock(m, rig.SlotTag+"warm")
+				dead := c.Home.Master()
 				dead.Blackhole(name == "failover") // so that no probe ends meanwhile
 				dead.Kill()
 				found := make(chan time.Time, 1000)
 				time.AfterFunc(620*time.Millisecond, func() {
 					mend(c)
-					c.home.Master().OnCommand(func(command fakeredis.Command) (pass fakeredis.Action) {
+					c.Home.Master().OnCommand(func(command fakeredis.Command) (pass fakeredis.Action) {
 						if command.Name == "INFO" {
 							found <- time.Now()
 						}
 						return pass
 					})
 				})
-				_, err := m.IsLocked(t.Context(), slotTag) // it leaves no release that would wake the shard
+				_, err := m.IsLocked(t.Context(), rig.SlotTag) // it leaves no release that would wake the shard
 				require.NoError(t, err)
-				require.Between(t, "the time since the master was found", time.Since(<-found), 0, 20*rtt)
+				require.Between(t, "the time since the master was found", time.Since(<-found), 0, 20*rig.RTT)
 			})
 		})
 	}
@@ -547,17 +421,17 @@ func TestCluster_WaitingCall(t *testing.T) {
 func TestCluster_FailsFast(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKinds["seeds"])
-		m := c.newManager()
-		c.mustLock(m, slotTag+"warm")
-		c.home.Master().Kill()
-		defer c.home.Master().Start()
+		c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+		m := c.NewManager()
+		c.MustLock(m, rig.SlotTag+"warm")
+		c.Home.Master().Kill()
+		defer c.Home.Master().Start()
 		for i := range 10 {
 			start := time.Now()
-			_, err := m.IsLocked(t.Context(), slotTag)
+			_, err := m.IsLocked(t.Context(), rig.SlotTag)
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
 			if i > 0 {
-				require.Between(t, "the time to fail", time.Since(start), 0, 100*time.Millisecond+10*rtt)
+				require.Between(t, "the time to fail", time.Since(start), 0, 100*time.Millisecond+10*rig.RTT)
 			}
 			faketime.Advance(330 * time.Millisecond)
 		}
@@ -568,12 +442,12 @@ func TestCluster_FailsFast(t *testing.T) {
 func TestCluster_CloseDuringProbe(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKinds["seeds"])
-		m := c.newManager()
-		require.NoError(t, c.mustLock(m, slotTag).Unlock(t.Context()))
-		c.home.Master().Pause()
-		defer c.home.Master().Resume()
-		go func() { _, _ = m.IsLocked(t.Context(), slotTag) }()
+		c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+		m := c.NewManager()
+		require.NoError(t, c.MustLock(m, rig.SlotTag).Unlock(t.Context()))
+		c.Home.Master().Pause()
+		defer c.Home.Master().Resume()
+		go func() { _, _ = m.IsLocked(t.Context(), rig.SlotTag) }()
 		faketime.Advance(1300 * time.Millisecond) // the pipeline has just timed out
 		start := time.Now()
 		require.NoError(t, m.Close(context.Background()))
@@ -584,18 +458,18 @@ func TestCluster_CloseDuringProbe(t *testing.T) {
 // Close does not wait for a new client of the manager's own that is still asking a silent master.
 func TestCluster_CloseDuringDiscovery(t *testing.T) {
 	t.Parallel()
-	for name, prepare := range map[string]func(*clusterRig, *redlock.Manager){
-		"first use": func(*clusterRig, *redlock.Manager) {},
-		"failover": func(c *clusterRig, m *redlock.Manager) {
-			require.NoError(c.t, m.Ping(c.t.Context()))
-			c.home.Master().Kill()
-			c.home.Failover()
+	for name, prepare := range map[string]func(*rig.Cluster, *redlock.Manager){
+		"first use": func(*rig.Cluster, *redlock.Manager) {},
+		"failover": func(c *rig.Cluster, m *redlock.Manager) {
+			require.NoError(c.T, m.Ping(c.T.Context()))
+			c.Home.Master().Kill()
+			c.Home.Failover()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newClusterRig(t, clusterKinds["seeds"])
-				m := c.newManager()
+				c := rig.NewCluster(t, rig.ClusterKinds["seeds"])
+				m := c.NewManager()
 				prepare(c, m)
 				asked := make(chan struct{})
 				noteAsked := sync.OnceFunc(func() { close(asked) })
@@ -607,7 +481,7 @@ func TestCluster_CloseDuringDiscovery(t *testing.T) {
 						return fakeredis.Action{Drop: command.Name == "INFO"}
 					})
 				}
-				go func() { _, _ = m.IsLocked(t.Context(), slotTag) }()
+				go func() { _, _ = m.IsLocked(t.Context(), rig.SlotTag) }()
 				require.Receive(t, "a request for INFO", asked)
 				start := time.Now()
 				require.NoError(t, m.Close(context.Background()))

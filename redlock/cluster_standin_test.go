@@ -16,20 +16,21 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // A watchedClient is the application's cluster client, with a hook on each member.
 type watchedClient struct {
 	*redis.ClusterClient
-	dial      dialer                 // if set, the hook makes the connections
+	dial      rig.Dialer             // if set, the hook makes the connections
 	asking    atomic.Pointer[string] // the member from which it is loading the slot map, or nil
 	pipelines atomic.Int64
 }
 
-func (c *clusterRig) newWatchedClient(options redis.ClusterOptions, dial dialer) *watchedClient {
-	options.ReadOnly = c.kind.readOnly
-	w := &watchedClient{ClusterClient: c.newClient(options), dial: dial}
+func newWatchedClient(c *rig.Cluster, options redis.ClusterOptions, dial rig.Dialer) *watchedClient {
+	options.ReadOnly = c.Kind.ReadOnly
+	w := &watchedClient{ClusterClient: c.NewClient(options), dial: dial}
 	w.OnNewNode(func(member *redis.Client) { member.AddHook(memberHook{w, member.Options().Addr}) })
 	return w
 }
@@ -66,7 +67,7 @@ func (h memberHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 // awaitStuck returns when the client has begun to ask a silent member for the slot map.
 func (w *watchedClient) awaitStuck(t *testing.T, silent *fakeredis.Node) {
 	t.Helper()
-	for start := time.Now(); time.Since(start) < 5*time.Minute; faketime.Advance(graceRetry) {
+	for start := time.Now(); time.Since(start) < 5*time.Minute; faketime.Advance(rig.GraceRetry) {
 		if member := w.asking.Load(); member != nil && *member == silent.Address() {
 			return
 		}
@@ -74,13 +75,13 @@ func (w *watchedClient) awaitStuck(t *testing.T, silent *fakeredis.Node) {
 	t.Fatal("the client has not asked the silent member")
 }
 
-// onClientClusters is like onClusters for the kinds that are the application's client.
-func onClientClusters(t *testing.T, f func(t *testing.T, c *clusterRig)) {
-	for name, kind := range clusterKinds {
-		if kind.client {
+// onClientClusters is like rig.OnClusters for the kinds that are the application's client.
+func onClientClusters(t *testing.T, f func(t *testing.T, c *rig.Cluster)) {
+	for name, kind := range rig.ClusterKinds {
+		if kind.Client {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { f(t, newClusterRig(t, kind)) })
+				synctest.Test(t, func(t *testing.T) { f(t, rig.NewCluster(t, kind)) })
 			})
 		}
 	}
@@ -97,27 +98,27 @@ func TestStandIn_SilentMaster(t *testing.T) {
 	t.Parallel()
 	for name, silence := range silences {
 		t.Run(name, func(t *testing.T) {
-			onClientClusters(t, func(t *testing.T, c *clusterRig) {
-				host, long := c.net.NewHost(), redlock.WithTTL(time.Hour)
-				client := c.newWatchedClient(redis.ClusterOptions{Dialer: host.DialContext}, nil)
-				holder := c.newManagerOn(redlock.Client(client.ClusterClient))
-				rival := c.newManagerOn(redlock.Node{Cluster: c.seeds, Dialer: c.net.DialContext})
-				lost, kept := c.mustLock(holder, slotTag+"a", long), c.mustLock(holder, otherTag+"a", long)
-				c.mustLock(rival, slotTag+"b", long)
+			onClientClusters(t, func(t *testing.T, c *rig.Cluster) {
+				host, long := c.Net.NewHost(), redlock.WithTTL(time.Hour)
+				client := newWatchedClient(c, redis.ClusterOptions{Dialer: host.DialContext}, nil)
+				holder := c.NewManagerOn(redlock.Client(client.ClusterClient))
+				rival := c.NewManagerOn(redlock.Node{Cluster: c.Seeds, Dialer: c.Net.DialContext})
+				lost, kept := c.MustLock(holder, rig.SlotTag+"a", long), c.MustLock(holder, rig.OtherTag+"a", long)
+				c.MustLock(rival, rig.SlotTag+"b", long)
 				faketime.Advance(2 * time.Second)
-				silent := c.home.Master()
+				silent := c.Home.Master()
 				silence(silent)
 				client.awaitStuck(t, silent)
 				silent.FlushAll()
-				c.home.Failover()
+				c.Home.Failover()
 				_, err := rival.Lock(t.Context(), lost.Resource(), redlock.WithWait(time.Minute))
 				require.NoError(t, err)
 				require.ErrorIs(t, lost.Err(), redlock.ErrLost)
 
 				faketime.Advance(time.Minute)
 				before := client.pipelines.Load()
-				c.timeLock(holder, slotTag)
-				requireAtLeast(t, "pipelines of the application's client", client.pipelines.Load()-before, 2)
+				c.TimeLock(holder, rig.SlotTag)
+				rig.RequireAtLeast(t, "pipelines of the application's client", client.pipelines.Load()-before, 2)
 				requirelock.Held(t, kept)
 				require.NoError(t, client.Close())
 				faketime.Advance(time.Minute)
@@ -131,22 +132,22 @@ func TestStandIn_SilentMaster(t *testing.T) {
 // Close ends the connections of a stand-in, and leaves the application's client open.
 func TestStandIn_Close(t *testing.T) {
 	t.Parallel()
-	onClientClusters(t, func(t *testing.T, c *clusterRig) {
-		host := c.net.NewHost()
-		client := c.newWatchedClient(redis.ClusterOptions{Dialer: host.DialContext}, nil)
-		m := c.newManagerOn(redlock.Client(client.ClusterClient))
-		lock := c.mustLock(m, slotTag+"a", redlock.WithTTL(time.Hour))
-		silent := c.home.Master()
+	onClientClusters(t, func(t *testing.T, c *rig.Cluster) {
+		host := c.Net.NewHost()
+		client := newWatchedClient(c, redis.ClusterOptions{Dialer: host.DialContext}, nil)
+		m := c.NewManagerOn(redlock.Client(client.ClusterClient))
+		lock := c.MustLock(m, rig.SlotTag+"a", redlock.WithTTL(time.Hour))
+		silent := c.Home.Master()
 		silent.Pause()
 		client.awaitStuck(t, silent)
-		c.home.Failover()
+		c.Home.Failover()
 		faketime.Advance(2 * time.Second)
 		before := client.pipelines.Load()
 		require.NoError(t, lock.Unlock(t.Context()))
 		require.Equal(t, "pipelines of the application's client", client.pipelines.Load(), before)
 
 		require.NoError(t, m.Close(t.Context()))
-		require.NoError(t, client.Set(t.Context(), otherTag, "data", 0).Err())
+		require.NoError(t, client.Set(t.Context(), rig.OtherTag, "data", 0).Err())
 		require.NoError(t, client.Close())
 		faketime.Advance(time.Minute)
 		require.Equal(t, "connections", host.OpenConns(), 0)
@@ -155,27 +156,27 @@ func TestStandIn_Close(t *testing.T) {
 
 // strand makes the client of m wait for the slot map of the home shard's master, whose replica then takes over. It
 // returns when m has had the time to switch to a stand-in.
-func (c *clusterRig) strand(m *redlock.Manager, client *watchedClient) {
-	c.t.Helper()
-	silent := c.home.Master()
+func strand(c *rig.Cluster, m *redlock.Manager, client *watchedClient) {
+	c.T.Helper()
+	silent := c.Home.Master()
 	silent.Pause()
-	c.t.Cleanup(silent.Resume)
-	_, err := m.IsLocked(c.t.Context(), slotTag) // without checks, only a call finds the outage
-	require.ErrorIs(c.t, err, redlock.ErrNoQuorum)
-	client.awaitStuck(c.t, silent)
-	c.home.Failover()
+	c.T.Cleanup(silent.Resume)
+	_, err := m.IsLocked(c.T.Context(), rig.SlotTag) // without checks, only a call finds the outage
+	require.ErrorIs(c.T, err, redlock.ErrNoQuorum)
+	client.awaitStuck(c.T, silent)
+	c.Home.Failover()
 	faketime.Advance(2 * time.Second)
 }
 
 // A plain client gets its stand-in even if the ACL denies INFO.
 func TestStandIn_InfoDenied(t *testing.T) {
 	t.Parallel()
-	onClientClusters(t, func(t *testing.T, c *clusterRig) {
-		c.eachMember(func(n *fakeredis.Node) { n.Deny("info") })
-		client := c.newWatchedClient(redis.ClusterOptions{Dialer: c.net.DialContext}, nil)
-		m := c.newManagerOn(redlock.Client(client.ClusterClient))
-		lock := c.mustLock(m, slotTag+"a", redlock.WithTTL(time.Hour))
-		c.strand(m, client)
+	onClientClusters(t, func(t *testing.T, c *rig.Cluster) {
+		c.EachMember(func(n *fakeredis.Node) { n.Deny("info") })
+		client := newWatchedClient(c, redis.ClusterOptions{Dialer: c.Net.DialContext}, nil)
+		m := c.NewManagerOn(redlock.Client(client.ClusterClient))
+		lock := c.MustLock(m, rig.SlotTag+"a", redlock.WithTTL(time.Hour))
+		strand(c, m, client)
 		before := client.pipelines.Load()
 		require.NoError(t, lock.Unlock(t.Context()))
 		require.Equal(t, "pipelines of the application's client", client.pipelines.Load(), before)
@@ -201,7 +202,7 @@ func (p prefixingPipeline) Process(ctx context.Context, cmd redis.Cmder) error {
 func TestStandIn_RewrittenKeys(t *testing.T) {
 	t.Parallel()
 	hookMembers := func(client *redis.ClusterClient) redis.UniversalClient {
-		client.OnNewNode(func(member *redis.Client) { member.AddHook(beforeEach(prefixKeys)) })
+		client.OnNewNode(func(member *redis.Client) { member.AddHook(rig.BeforeEach(prefixKeys)) })
 		return client
 	}
 	rewriters := map[string]struct {
@@ -209,7 +210,7 @@ func TestStandIn_RewrittenKeys(t *testing.T) {
 		apply func(*redis.ClusterClient) redis.UniversalClient
 	}{
 		"hook": {"client", func(client *redis.ClusterClient) redis.UniversalClient {
-			client.AddHook(beforeEach(prefixKeys))
+			client.AddHook(rig.BeforeEach(prefixKeys))
 			return client
 		}},
 		"wrapper": {"client", func(client *redis.ClusterClient) redis.UniversalClient {
@@ -221,21 +222,21 @@ func TestStandIn_RewrittenKeys(t *testing.T) {
 	servers := map[string]func(*fakeredis.Node){
 		"answered":       func(*fakeredis.Node) {},
 		"INFO denied":    func(n *fakeredis.Node) { n.Deny("info") },
-		"script refused": func(n *fakeredis.Node) { countChecks(n, "ERR not allowed") },
+		"script refused": func(n *fakeredis.Node) { rig.CountChecks(n, "ERR not allowed") },
 	}
 	for name, rewriter := range rewriters {
 		for checks, configure := range servers {
 			t.Run(name+"/"+checks, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c, long := newClusterRig(t, clusterKinds[rewriter.kind]), redlock.WithTTL(time.Hour)
-					c.eachMember(configure)
-					client := c.newWatchedClient(redis.ClusterOptions{Dialer: c.net.DialContext}, nil)
-					m := c.newManagerOn(redlock.Client(rewriter.apply(client.ClusterClient)))
-					c.mustLock(m, slotTag+"a", long)
-					c.keyPrefix = "app:"
-					held := c.mustLock(c.newManagerOn(redlock.Node{Cluster: c.seeds, Dialer: c.net.DialContext}), otherTag, long)
+					c, long := rig.NewCluster(t, rig.ClusterKinds[rewriter.kind]), redlock.WithTTL(time.Hour)
+					c.EachMember(configure)
+					client := newWatchedClient(c, redis.ClusterOptions{Dialer: c.Net.DialContext}, nil)
+					m := c.NewManagerOn(redlock.Client(rewriter.apply(client.ClusterClient)))
+					c.MustLock(m, rig.SlotTag+"a", long)
+					c.KeyPrefix = "app:"
+					held := c.MustLock(c.NewManagerOn(redlock.Node{Cluster: c.Seeds, Dialer: c.Net.DialContext}), rig.OtherTag, long)
 					requirelock.Taken(t, m, held.Resource())
-					c.strand(m, client)
+					strand(c, m, client)
 					requirelock.Taken(t, m, held.Resource())
 					requirelock.Held(t, held)
 				})
@@ -268,31 +269,31 @@ func (w *wiretap) dial(context.Context, string, string) (net.Conn, error) {
 // one to a master that has no slot yet.
 func TestStandIn_DialHook(t *testing.T) {
 	t.Parallel()
-	for name, event := range map[string]func(*clusterRig, *watchedClient, *redlock.Manager){
-		"stand-in": func(c *clusterRig, client *watchedClient, _ *redlock.Manager) {
-			c.home.Master().Pause()
-			defer c.home.Master().Resume()
-			client.awaitStuck(c.t, c.home.Master())
+	for name, event := range map[string]func(*rig.Cluster, *watchedClient, *redlock.Manager){
+		"stand-in": func(c *rig.Cluster, client *watchedClient, _ *redlock.Manager) {
+			c.Home.Master().Pause()
+			defer c.Home.Master().Resume()
+			client.awaitStuck(c.T, c.Home.Master())
 			faketime.Advance(2 * time.Second)
 		},
-		"new member": func(c *clusterRig, _ *watchedClient, m *redlock.Manager) {
-			migration := c.Migrate(slotTag, c.addShard())
+		"new member": func(c *rig.Cluster, _ *watchedClient, m *redlock.Manager) {
+			migration := c.Migrate(rig.SlotTag, c.AddShard())
 			defer migration.Finish()
-			c.eachMember(func(n *fakeredis.Node) {
+			c.EachMember(func(n *fakeredis.Node) {
 				n.SetPassword("hunter2")
 				n.Deny("cluster|shards") // as before Redis 7.0
 			})
-			require.ErrorIs(c.t, m.Do(c.t.Context(), slotTag+"b", noWork), redlock.ErrNoQuorum)
+			require.ErrorIs(c.T, m.Do(c.T.Context(), rig.SlotTag+"b", rig.NoWork), redlock.ErrNoQuorum)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newClusterRig(t, clusterKind{replicas: 1})
-				c.eachMember(func(n *fakeredis.Node) { n.SetPassword("hunter2") })
+				c := rig.NewCluster(t, rig.ClusterKind{Replicas: 1})
+				c.EachMember(func(n *fakeredis.Node) { n.SetPassword("hunter2") })
 				var tap wiretap
-				client := c.newWatchedClient(redis.ClusterOptions{Dialer: tap.dial, Password: "hunter2"}, c.net.DialContext)
-				m := c.newManagerOn(redlock.Client(client.ClusterClient))
-				c.mustLock(m, slotTag+"a", redlock.WithTTL(time.Hour))
+				client := newWatchedClient(c, redis.ClusterOptions{Dialer: tap.dial, Password: "hunter2"}, c.Net.DialContext)
+				m := c.NewManagerOn(redlock.Client(client.ClusterClient))
+				c.MustLock(m, rig.SlotTag+"a", redlock.WithTTL(time.Hour))
 				event(c, client, m)
 				faketime.Advance(10 * time.Second)
 				tap.mu.Lock()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -13,10 +14,10 @@ import (
 func TestCluster_OneVote(t *testing.T) {
 	t.Parallel()
 	const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$8\r\n10.0.0.1\r\n:6379\r\n$2\r\nid\r\n"
-	onClients(t, 2, redlock.Config{}, func(t *testing.T, r *rig) {
-		for _, n := range r.nodes {
+	rig.OnClients(t, 2, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		for _, n := range r.Nodes {
 			n.SetMode("cluster")
-			n.OnCommand(when("CLUSTER", fakeredis.Action{Reply: slots}))
+			n.OnCommand(rig.When("CLUSTER", fakeredis.Action{Reply: slots}))
 		}
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorContains(t, err, "members of one cluster")
@@ -26,8 +27,8 @@ func TestCluster_OneVote(t *testing.T) {
 // A database on a cluster is refused, because the locks would silently go to database 0.
 func TestCluster_Database(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", DB: 3}}}, func(t *testing.T, r *rig) {
-		r.nodes[0].SetMode("cluster")
+	rig.Bubble(t, 1, redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", DB: 3}}}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].SetMode("cluster")
 		_, err := r.TryLock(t.Context(), "a")
 		if bad, ok := errors.AsType[*redlock.ConfigError](err); !ok || bad.Field != "nodes[0].db" {
 			t.Errorf("TryLock = %v, want an error about the database", err)
@@ -39,10 +40,10 @@ func TestCluster_Database(t *testing.T) {
 func TestCluster_EmptyHost(t *testing.T) {
 	t.Parallel()
 	const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$0\r\n\r\n:6379\r\n$2\r\nid\r\n"
-	bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig) {
-		r.nodes[0].SetMode("cluster")
-		r.nodes[0].OnCommand(when("CLUSTER", fakeredis.Action{Reply: slots}))
-		r.mustLock(r.Manager, "a")
-		r.requireKeys("a", 1)
+	rig.Bubble(t, 1, redlock.Config{}, func(_ *testing.T, r *rig.Rig) {
+		r.Nodes[0].SetMode("cluster")
+		r.Nodes[0].OnCommand(rig.When("CLUSTER", fakeredis.Action{Reply: slots}))
+		r.MustLock(r.Manager, "a")
+		r.RequireKeys("a", 1)
 	})
 }

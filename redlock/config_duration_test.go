@@ -11,6 +11,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -103,9 +104,9 @@ func TestParseNodes_TimeoutWithoutUnit(t *testing.T) {
 // A TTL or a limit without its unit is refused before anything is sent, with the number as it was given.
 func TestDuration_MissingUnit(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		before := r.commandCount()
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
+		before := r.CommandCount()
 		for _, d := range []time.Duration{1, 30, 86400, 99999} {
 			cause := fmt.Sprintf("missing unit; %d means", d)
 			_, err := redlock.New(redlock.Config{TTL: d})
@@ -114,19 +115,19 @@ func TestDuration_MissingUnit(t *testing.T) {
 			for field, opt := range map[string]redlock.LockOption{
 				"ttl": redlock.WithTTL(d), "WithMaxHold": redlock.WithMaxHold(d),
 			} {
-				requirelock.ConfigError(t, r.Do(t.Context(), "b", noWork, opt), field, cause)
+				requirelock.ConfigError(t, r.Do(t.Context(), "b", rig.NoWork, opt), field, cause)
 				_, err = r.Resume(t.Context(), "b", "token", opt)
 				requirelock.ConfigError(t, err, field, cause)
 			}
 		}
-		require.Equal(t, "commands", r.commandCount(), before)
+		require.Equal(t, "commands", r.CommandCount(), before)
 	})
 }
 
 // The durations that callers compute may be as short as they like.
 func TestDuration_Computed(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		lock, err := r.Lock(t.Context(), "a", redlock.WithWait(30))
 		require.NoError(t, err)
 		require.NoError(t, lock.ExtendBy(t.Context(), 30))

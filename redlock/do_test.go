@@ -15,26 +15,27 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // loopDo makes callers repeat 20ms of work under "a" until the test ends, and counts their turns.
-func loopDo(r *rig, callers int) *atomic.Int64 {
+func loopDo(r *rig.Rig, callers int) *atomic.Int64 {
 	turns := new(atomic.Int64)
 	var loops sync.WaitGroup
-	r.t.Cleanup(loops.Wait)
+	r.T.Cleanup(loops.Wait)
 	for range callers {
 		loops.Go(func() {
-			for r.t.Context().Err() == nil {
+			for r.T.Context().Err() == nil {
 				ran := false
-				err := r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
+				err := r.Do(r.T.Context(), "a", func(context.Context, *redlock.Lock) error {
 					ran = true
 					turns.Add(1)
 					faketime.Sleep(20 * time.Millisecond)
 					return nil
 				})
-				if !ran && r.t.Context().Err() == nil {
-					r.t.Errorf("Do = %v without calling its function", err)
+				if !ran && r.T.Context().Err() == nil {
+					r.T.Errorf("Do = %v without calling its function", err)
 					return
 				}
 			}
@@ -56,11 +57,11 @@ func TestDo_Releases(t *testing.T) {
 		fn   func(context.Context, *redlock.Lock) error
 		want outcome
 	}
-	forEachCase(t, 3, redlock.Config{}, map[string]testCase{
-		"returns": {noWork, outcome{returned: true}},
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]testCase{
+		"returns": {rig.NoWork, outcome{returned: true}},
 		"fails": {
-			func(context.Context, *redlock.Lock) error { return errWork },
-			outcome{returned: true, err: errWork},
+			func(context.Context, *redlock.Lock) error { return rig.ErrWork },
+			outcome{returned: true, err: rig.ErrWork},
 		},
 		"unlocks": {
 			func(ctx context.Context, lock *redlock.Lock) error { return lock.Unlock(ctx) },
@@ -71,17 +72,17 @@ func TestDo_Releases(t *testing.T) {
 			outcome{returned: true},
 		},
 		"panics": {
-			func(context.Context, *redlock.Lock) error { panic(errWork) },
-			outcome{panicked: errWork},
+			func(context.Context, *redlock.Lock) error { panic(rig.ErrWork) },
+			outcome{panicked: rig.ErrWork},
 		},
 		"Goexit": {
 			func(context.Context, *redlock.Lock) error { runtime.Goexit(); return nil },
 			outcome{},
 		},
-	}, func(t *testing.T, r *rig, c testCase) {
+	}, func(t *testing.T, r *rig.Rig, c testCase) {
 		var got outcome
 		callsWithLock := 0
-		ctx := withTimeout(t, time.Minute)
+		ctx := rig.WithTimeout(t, time.Minute)
 		var caller sync.WaitGroup
 		caller.Go(func() {
 			defer func() { got.panicked = recover() }()
@@ -99,16 +100,16 @@ func TestDo_Releases(t *testing.T) {
 		require.Equal(t, "panic of Do", got.panicked, c.want.panicked)
 		require.Equal(t, "error of Do", got.err, c.want.err)
 		require.Equal(t, "Do returned", got.returned, c.want.returned)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Do renews the lock until its function returns, even after the context is done.
 func TestDo_Renews(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig.Rig) {
 		start := time.Now()
-		require.NoError(t, r.Do(withTimeout(t, 10*time.Second), "a", func(ctx context.Context, lock *redlock.Lock) error {
+		require.NoError(t, r.Do(rig.WithTimeout(t, 10*time.Second), "a", func(ctx context.Context, lock *redlock.Lock) error {
 			for range 60 {
 				faketime.Advance(time.Second)
 				require.NoError(t, lock.Err())
@@ -123,12 +124,12 @@ func TestDo_Renews(t *testing.T) {
 // ErrReleaseFailed distinguishes finished work from work that never ran.
 func TestDo_ReleaseFailed(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		ran := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
-			each(r.nodes, (*fakeredis.Node).Kill)
+			rig.Each(r.Nodes, (*fakeredis.Node).Kill)
 			return nil
 		})
-		neverRan := r.Do(t.Context(), "a", noWork)
+		neverRan := r.Do(t.Context(), "a", rig.NoWork)
 		require.ErrorIs(t, ran, redlock.ErrNoQuorum, redlock.ErrReleaseFailed)
 		require.ErrorIs(t, neverRan, redlock.ErrNoQuorum)
 		require.NotErrorIs(t, neverRan, redlock.ErrReleaseFailed)
@@ -140,24 +141,24 @@ func TestDo_Fairness(t *testing.T) {
 	t.Parallel()
 	for _, distance := range []time.Duration{3 * time.Millisecond, 30 * time.Millisecond} {
 		for callers, maxTurns := range map[int]int64{1: 8, 3: 14} {
-			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				host := r.net.NewHost()
+			rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+				host := r.Net.NewHost()
 				var cfg redlock.Config
-				for i, n := range r.nodes {
+				for i, n := range r.Nodes {
 					host.Path(n).SetDelay(distance/2, distance/2)
 					cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: fmt.Sprintf("10.0.0.%d", i+1), Dialer: host.DialContext})
 				}
-				far := r.newManager(cfg)
+				far := r.NewManager(cfg)
 				require.NoError(t, far.Ping(t.Context()))
 				turns := loopDo(r, callers)
 				for range 5 {
 					// An attempt that arrives at the very instant of a release can split the vote, which costs a retry.
 					faketime.Advance(110*time.Millisecond + time.Microsecond)
 					before := turns.Load()
-					require.NoError(t, far.Do(withTimeout(t, 5*time.Second), "a", noWork))
+					require.NoError(t, far.Do(rig.WithTimeout(t, 5*time.Second), "a", rig.NoWork))
 					what := fmt.Sprintf("turns waited %v away from %d callers", distance, callers)
 					require.Between(t, what, turns.Load()-before, 0, maxTurns)
-					requireAtLeast(t, "turns of the looping process", turns.Load(), 1)
+					rig.RequireAtLeast(t, "turns of the looping process", turns.Load(), 1)
 				}
 			})
 		}
@@ -167,8 +168,8 @@ func TestDo_Fairness(t *testing.T) {
 // A subscriber that never acquires the lock costs a looping process little.
 func TestDo_PassiveSubscriber(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		monitor := r.newClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		monitor := r.NewClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
 		defer monitor.Close()
 		turns := loopDo(r, 1)
 		faketime.Advance(10 * time.Second)
@@ -179,16 +180,16 @@ func TestDo_PassiveSubscriber(t *testing.T) {
 // Do returns at its deadline.
 func TestDo_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
-		return r.Do(ctx, "b", noWork)
+	requireDeadline(t, func(ctx context.Context, r *rig.Rig, _ *redlock.Lock) error {
+		return r.Do(ctx, "b", rig.NoWork)
 	})
 }
 
 // Do does not call its function without the lock.
 func TestDo_Taken(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(-1, -1, -1)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(-1, -1, -1)
 		err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
 			t.Error("Do called its function although another process holds the lock")
 			return nil
@@ -200,9 +201,9 @@ func TestDo_Taken(t *testing.T) {
 // The loss of the lock cancels the function's context. Do then reports the loss, not the cancellation.
 func TestDo_LockLost(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		err := r.Do(withTimeout(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			r.setKeys(-1, -1, -1)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		err := r.Do(rig.WithTimeout(t, time.Minute), "a", func(ctx context.Context, _ *redlock.Lock) error {
+			r.SetKeys(-1, -1, -1)
 			<-ctx.Done()
 			require.ErrorIs(t, context.Cause(ctx), redlock.ErrLost)
 			return ctx.Err()
@@ -215,11 +216,11 @@ func TestDo_LockLost(t *testing.T) {
 // With WithIgnoreReleaseError, Do returns only the error of its function.
 func TestDo_IgnoreReleaseError(t *testing.T) {
 	t.Parallel()
-	cases := map[string]error{"succeeds": nil, "fails": errWork}
-	forEachCase(t, 3, redlock.Config{}, cases, func(t *testing.T, r *rig, want error) {
+	cases := map[string]error{"succeeds": nil, "fails": rig.ErrWork}
+	rig.ForEachCase(t, 3, redlock.Config{}, cases, func(t *testing.T, r *rig.Rig, want error) {
 		loseLock := func(context.Context, *redlock.Lock) error {
-			faketime.Advance(rtt) // until every node has the key
-			each(r.nodes, (*fakeredis.Node).FlushAll)
+			faketime.Advance(rig.RTT) // until every node has the key
+			rig.Each(r.Nodes, (*fakeredis.Node).FlushAll)
 			return want
 		}
 		require.ErrorIs(t, r.Do(t.Context(), "a", loseLock), redlock.ErrLost, redlock.ErrReleaseFailed)

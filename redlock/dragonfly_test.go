@@ -6,6 +6,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -14,12 +15,12 @@ import (
 func TestDragonfly_OutOfMemory(t *testing.T) {
 	t.Parallel()
 	bulk := func(text string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text) }
-	forEachCase(t, 1, redlock.Config{}, map[string]map[string]string{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]map[string]string{
 		"INFO":  {"INFO": bulk("# Server\r\nredis_version:7.4.0\r\ndragonfly_version:df-v1.30.0\r\n")},
 		"HELLO": {"HELLO": "*4\r\n" + bulk("version") + bulk("7.4.0") + bulk("dragonfly_version") + bulk("df-v1.30.0")},
-	}, func(t *testing.T, r *rig, replies map[string]string) {
+	}, func(t *testing.T, r *rig.Rig, replies map[string]string) {
 		replies["SET"] = "$-1\r\n"
-		server := r.nodes[0]
+		server := r.Nodes[0]
 		server.OnCommand(func(c fakeredis.Command) fakeredis.Action { return fakeredis.Action{Reply: replies[c.Name]} })
 		server.FailWith("set", "ERR Out of memory") // in a script
 		_, err := r.TryLock(t.Context(), "a")
@@ -27,8 +28,8 @@ func TestDragonfly_OutOfMemory(t *testing.T) {
 		require.ErrorContains(t, err, "Out of memory")
 
 		server.FailWith("set", "")
-		r.mustLock(r.Manager, "a")
-		_, err = r.newManager(redlock.Config{}).TryLock(t.Context(), "a")
+		r.MustLock(r.Manager, "a")
+		_, err = r.NewManager(redlock.Config{}).TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrTaken)
 	})
 }
@@ -36,9 +37,9 @@ func TestDragonfly_OutOfMemory(t *testing.T) {
 // A server is not taken for Dragonfly because it has no run_id.
 func TestDragonfly_OtherServer(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].SetRunID("")
-		r.mustLock(r.Manager, "a")
-		require.Equal(t, "SET commands", countCommands(r.nodes[0], "SET"), 1)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].SetRunID("")
+		r.MustLock(r.Manager, "a")
+		require.Equal(t, "SET commands", rig.CountCommands(r.Nodes[0], "SET"), 1)
 	})
 }

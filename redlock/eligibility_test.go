@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -17,24 +18,24 @@ import (
 func TestEligibility_Ineligible(t *testing.T) {
 	t.Parallel()
 	for name, row := range map[string]struct {
-		set    func(r *rig)
+		set    func(r *rig.Rig)
 		phrase string
 	}{
-		"a replica":        {func(r *rig) { r.nodes[1].SetRole("slave") }, "replica"},
-		"one server twice": {func(r *rig) { r.nodes[1].SetRunID(r.nodes[0].RunID()) }, "one server"},
-		"a wrong password": {func(r *rig) { r.nodes[1].SetPassword("hunter2") }, "password"},
+		"a replica":        {func(r *rig.Rig) { r.Nodes[1].SetRole("slave") }, "replica"},
+		"one server twice": {func(r *rig.Rig) { r.Nodes[1].SetRunID(r.Nodes[0].RunID()) }, "one server"},
+		"a wrong password": {func(r *rig.Rig) { r.Nodes[1].SetPassword("hunter2") }, "password"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+			rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 				row.set(r)
 				err := r.Ping(t.Context())
 				config, ok := errors.AsType[*redlock.ConfigError](err)
 				if !ok || !strings.HasPrefix(config.Field, "nodes[") || !strings.Contains(config.Msg, row.phrase) {
 					t.Errorf("Ping = %v, want a ConfigError for a node that contains %q", err, row.phrase)
 				}
-				r.mustLock(r.Manager, "a") // the other two are a majority
-				r.requireKeys("a", 2)
-				r.nodes[2].Kill()
+				r.MustLock(r.Manager, "a") // the other two are a majority
+				r.RequireKeys("a", 2)
+				r.Nodes[2].Kill()
 				_, err = r.TryLock(t.Context(), "b")
 				if !errors.Is(err, redlock.ErrNoQuorum) || strings.Contains(err.Error(), "hunter") {
 					t.Errorf("TryLock = %v, want ErrNoQuorum without the password", err)
@@ -47,16 +48,16 @@ func TestEligibility_Ineligible(t *testing.T) {
 // Of two nodes that are one server, the second may vote once the first is gone.
 func TestEligibility_DuplicateServer(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[1].SetRunID(r.nodes[0].RunID())
-		r.nodes[1].KillClients()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.Nodes[1].SetRunID(r.Nodes[0].RunID())
+		r.Nodes[1].KillClients()
 		faketime.Advance(time.Second)
-		require.ErrorContains(t, r.Ping(t.Context()), nodeAddress(0), nodeAddress(1))
-		r.nodes[0].Kill()
+		require.ErrorContains(t, r.Ping(t.Context()), rig.NodeAddress(0), rig.NodeAddress(1))
+		r.Nodes[0].Kill()
 		faketime.Advance(2 * time.Second)
-		r.mustLock(r.Manager, "a")
-		r.requireKeys("a", 2)
+		r.MustLock(r.Manager, "a")
+		r.RequireKeys("a", 2)
 	})
 }
 
@@ -64,11 +65,11 @@ func TestEligibility_DuplicateServer(t *testing.T) {
 func TestEligibility_NoRunID(t *testing.T) {
 	t.Parallel()
 	var log strings.Builder
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].SetRunID("")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].SetRunID("")
 		for range 3 {
-			r.connect()
-			r.nodes[0].KillClients()
+			r.Connect()
+			r.Nodes[0].KillClients()
 			faketime.Advance(3 * time.Second)
 		}
 		if got := strings.Count(log.String(), "run_id"); got != 1 {
@@ -83,22 +84,22 @@ const evictionCause = "evicts held locks"
 // and so does the old one once it has restarted.
 func TestEligibility_PolicyChanged(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 		var log strings.Builder
-		m := r.newManager(r.config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
-		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
-		r.nodes[0].SetEviction("allkeys-lfu")
-		r.nodes[0].Pause() // a client's pool would reconnect unnoticed
+		m := r.NewManager(r.Config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		lock := r.MustLock(m, "a", redlock.WithAutoRenew())
+		r.Nodes[0].SetEviction("allkeys-lfu")
+		r.Nodes[0].Pause() // a client's pool would reconnect unnoticed
 		faketime.Advance(3 * time.Second)
-		r.nodes[0].Resume()
+		r.Nodes[0].Resume()
 		faketime.Advance(time.Minute)
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		require.ErrorContains(t, r.Ping(t.Context()), evictionCause)
 
-		r.nodes[0].Start()
+		r.Nodes[0].Start()
 		_ = m.Ping(t.Context()) // finds the restart
 		faketime.Advance(time.Second)
-		require.ErrorContains(t, m.Do(t.Context(), "a", noWork), evictionCause)
+		require.ErrorContains(t, m.Do(t.Context(), "a", rig.NoWork), evictionCause)
 		require.NoError(t, m.Close(t.Context()))
 		require.Equal(t, "warnings", strings.Count(log.String(), "allkeys-lfu can evict"), 1)
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -31,14 +32,14 @@ func TestDo_LocalHolderNote(t *testing.T) {
 		want string
 	}
 	note := redlock.WithOwnerNote("version 7")
-	forEachCase(t, 3, redlock.Config{Owner: "web-1"}, map[string]holder{
+	rig.ForEachCase(t, 3, redlock.Config{Owner: "web-1"}, map[string]holder{
 		"note":    {[]redlock.LockOption{note}, `, as "web-1 (version 7)"`},
 		"no note": {nil, ""},
 		"foreign": {[]redlock.LockOption{redlock.WithToken(fmt.Sprintf("%032x@web-2", 1))}, ""}, // as after Resume
 		"token":   {[]redlock.LockOption{note, redlock.WithToken("secret@host")}, ""},
-	}, func(t *testing.T, r *rig, h holder) {
-		r.mustLock(r.Manager, "a", h.opts...)
-		err := r.Do(t.Context(), "a", noWork, redlock.WithWait(time.Second))
+	}, func(t *testing.T, r *rig.Rig, h holder) {
+		r.MustLock(r.Manager, "a", h.opts...)
+		err := r.Do(t.Context(), "a", rig.NoWork, redlock.WithWait(time.Second))
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.Equal(t, "the error", err.Error(), `redlock: lock "a": taken by this manager`+h.want)
 	})
@@ -59,10 +60,10 @@ func TestQuorumError_Holder(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
-				r.mustLock(r.newManager(redlock.Config{Owner: "web-1"}), "a", c.option)
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+				r.MustLock(r.NewManager(redlock.Config{Owner: "web-1"}), "a", c.option)
 				synctest.Wait()
-				rivals := []redlock.LockOption{redlock.WithAutoRenew(), redlock.WithFence(), jobToken}
+				rivals := []redlock.LockOption{redlock.WithAutoRenew(), redlock.WithFence(), rig.JobToken}
 				if name != "reader" {
 					rivals = append(rivals, redlock.WithShared())
 				}
@@ -71,7 +72,7 @@ func TestQuorumError_Holder(t *testing.T) {
 					requireHolder(t, err, c.want)
 					_, err = r.Lock(t.Context(), "a", rival, redlock.WithWait(time.Second))
 					requireHolder(t, err, c.want)
-					_, err = r.Lock(withTimeout(t, time.Second), "a", rival)
+					_, err = r.Lock(rig.WithTimeout(t, time.Second), "a", rival)
 					requireHolder(t, err, c.want)
 				}
 			})
@@ -88,16 +89,16 @@ func TestQuorumError_HolderValues(t *testing.T) {
 		values [3]string
 		want   string
 	}
-	forEachCase(t, 3, redlock.Config{}, map[string]scenario{
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]scenario{
 		"majority":    {[3]string{second + "@other", first + "@web", first + "@web"}, "web"},
 		"no majority": {[3]string{first + "@web", second + "@web", "foreign"}, ""},
 		"unprintable": {[3]string{first + "@a\nb", first + "@a\nb", first + "@a\nb"}, "a\nb"},
 		"other data":  {[3]string{long, long, long}, ""},
-	}, func(t *testing.T, r *rig, s scenario) {
+	}, func(t *testing.T, r *rig.Rig, s scenario) {
 		for i, value := range s.values {
-			r.nodes[i].Do("SET", "a", value)
+			r.Nodes[i].Do("SET", "a", value)
 		}
-		r.nodes[0].SetDelay(0, rtt) // the first two replies decide the attempt
+		r.Nodes[0].SetDelay(0, rig.RTT) // the first two replies decide the attempt
 		_, err := r.TryLock(t.Context(), "a")
 		requireHolder(t, err, s.want)
 		require.Equal(t, "the error shows the token", strings.Contains(fmt.Sprintf("%v %#v", err, err), first), false)

@@ -12,20 +12,21 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // Extend makes the lock last for the given TTL from now, or for its own TTL if that is 0.
 func TestExtend_ResetsTTL(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		faketime.Advance(6 * time.Second)
 		require.NoError(t, lock.Extend(t.Context(), 0))
 		require.Equal(t, "Remaining", lock.Remaining(), 10*time.Second-102*time.Millisecond)
 		require.NoError(t, lock.Extend(t.Context(), time.Minute))
 		synctest.Wait()
-		each(r.nodes, func(node *fakeredis.Node) {
+		rig.Each(r.Nodes, func(node *fakeredis.Node) {
 			require.Equal(t, "PTTL", node.PTTL("a"), time.Minute)
 			require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
 		})
@@ -37,35 +38,35 @@ func TestExtend_ResetsTTL(t *testing.T) {
 // Extend never shortens a lock, even if a node executes it after a longer extension.
 func TestExtend_NeverShortens(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 1, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		until := lock.Until()
 		require.NoError(t, lock.Extend(t.Context(), time.Second))
 		require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
 		late := make(chan struct{})
-		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Until: late}))
+		r.Nodes[0].OnCommand(rig.When("EVAL", fakeredis.Action{Until: late}))
 		require.ErrorIs(t, lock.Extend(t.Context(), 20*time.Second), redlock.ErrNoQuorum)
-		r.nodes[0].OnCommand(nil)
-		successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
+		r.Nodes[0].OnCommand(nil)
+		successor, err := r.NewManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
 		require.NoError(t, err)
 		require.NoError(t, successor.Extend(t.Context(), time.Minute))
 		close(late)
 		synctest.Wait()
-		require.Between(t, "PTTL", r.nodes[0].PTTL("a"), 59*time.Second, time.Minute)
+		require.Between(t, "PTTL", r.Nodes[0].PTTL("a"), 59*time.Second, time.Minute)
 	})
 }
 
 // An extension with a shorter TTL leaves the key's TTL unchanged.
 func TestExtend_KeepsLongerTTL(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		faketime.Advance(100 * time.Microsecond) // the PTTL command drops this fraction, and so must not be written back
-		want := r.nodes[0].PTTL("a")
-		before := r.commandCount()
+		want := r.Nodes[0].PTTL("a")
+		before := r.CommandCount()
 		require.NoError(t, lock.Extend(t.Context(), time.Second))
-		requireAtLeast(t, "commands of Extend", r.commandCount()-before, 1)
-		if got := r.nodes[0].PTTL("a"); got != want {
+		rig.RequireAtLeast(t, "commands of Extend", r.CommandCount()-before, 1)
+		if got := r.Nodes[0].PTTL("a"); got != want {
 			t.Errorf("PTTL = %v, want %v", got, want)
 		}
 	})
@@ -80,11 +81,11 @@ func TestExtend_CoversExtraTime(t *testing.T) {
 		"reader":  {redlock.WithShared()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
-				lock := r.mustLock(r.Manager, "a", opts...)
-				behind := r.nodes[2]
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+				lock := r.MustLock(r.Manager, "a", opts...)
+				behind := r.Nodes[2]
 				behind.FailWith("evalsha", "LOADING Redis is loading the dataset in memory")
-				r.mustExtend(lock, time.Hour)
+				r.MustExtend(lock, time.Hour)
 				behind.FailWith("evalsha", "")
 				require.Between(t, "PTTL of the node that missed it", behind.PTTL("a"), time.Second, 2*lock.TTL())
 
@@ -96,8 +97,8 @@ func TestExtend_CoversExtraTime(t *testing.T) {
 				}
 				require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
 
-				r.mustExtend(lock, 2*time.Hour) // its own TTL is the longer one
-				r.requireNeverShorter(lock, 0)
+				r.MustExtend(lock, 2*time.Hour) // its own TTL is the longer one
+				requireNeverShorter(r, lock, 0)
 			})
 		})
 	}
@@ -107,10 +108,10 @@ func TestExtend_CoversExtraTime(t *testing.T) {
 func TestExtend_ExtraTimeAtGuard(t *testing.T) {
 	t.Parallel()
 	cfg := redlock.Config{RestartGuard: 16 * time.Second, DriftFactor: 0.3} // these round to 16.001s
-	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, cfg, func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		lock := r.mustLock(r.Manager, "a")
-		r.mustExtend(lock, cfg.RestartGuard)
+		lock := r.MustLock(r.Manager, "a")
+		r.MustExtend(lock, cfg.RestartGuard)
 		require.NoError(t, lock.Extend(t.Context(), 0))
 	})
 }
@@ -118,11 +119,11 @@ func TestExtend_ExtraTimeAtGuard(t *testing.T) {
 // Extend of a lock that has expired or was released fails without a request.
 func TestExtend_EndedLock(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
-		expired, released := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
-		r.mustUnlock(released)
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig.Rig) {
+		expired, released := r.MustLock(r.Manager, "a"), r.MustLock(r.Manager, "b")
+		r.MustUnlock(released)
 		faketime.Advance(5 * time.Second)
-		each(r.nodes, (*fakeredis.Node).Pause)
+		rig.Each(r.Nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
 		_, asked := expired.IsHeld(t.Context())
 		for _, err := range []error{expired.Extend(t.Context(), 0), expired.ExtendBy(t.Context(), 1), asked} {
@@ -136,10 +137,10 @@ func TestExtend_EndedLock(t *testing.T) {
 // Replies that arrive after the lock has expired do not revive it.
 func TestExtend_LateReplies(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Second, NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Second, NodeTimeout: 5 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		faketime.Advance(900 * time.Millisecond)
-		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.SetDelay(0, 200*time.Millisecond) })
 		end := lock.Until()
 		err := lock.Extend(t.Context(), time.Minute)
 		if !errors.Is(err, redlock.ErrNoQuorum) && !errors.Is(err, redlock.ErrExpired) {
@@ -156,33 +157,33 @@ func TestExtend_LateReplies(t *testing.T) {
 // Without a quorum, Extend neither changes the lock nor repairs a key.
 func TestExtend_NoQuorum(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string]func(*rig) *redlock.Lock{
-		"lost key":      func(r *rig) *redlock.Lock { return r.mustLock(r.Manager, "a") },
-		"never granted": func(r *rig) *redlock.Lock { return r.lockOnBareMajority() },
-	}, func(t *testing.T, r *rig, acquire func(*rig) *redlock.Lock) {
+	rig.ForEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string]func(*rig.Rig) *redlock.Lock{
+		"lost key":      func(r *rig.Rig) *redlock.Lock { return r.MustLock(r.Manager, "a") },
+		"never granted": func(r *rig.Rig) *redlock.Lock { return r.LockOnBareMajority() },
+	}, func(t *testing.T, r *rig.Rig, acquire func(*rig.Rig) *redlock.Lock) {
 		lock := acquire(r)
 		until := lock.Until()
-		each(r.nodes[:2], (*fakeredis.Node).Pause)
-		r.nodes[2].FlushAll()
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).Pause)
+		r.Nodes[2].FlushAll()
 		require.ErrorIs(t, lock.Extend(t.Context(), time.Minute), redlock.ErrNoQuorum)
 		require.Equal(t, "change of Until", lock.Until().Sub(until), 0)
 		require.NoError(t, lock.Err())
 		synctest.Wait()
-		require.Equal(t, "EXISTS a on node 2", r.nodes[2].Exists("a"), false)
+		require.Equal(t, "EXISTS a on node 2", r.Nodes[2].Exists("a"), false)
 	})
 }
 
 // Extend and IsHeld end a lock that a majority no longer has, and restore none of its keys.
 func TestExtend_Lost(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*redlock.Lock, context.Context) error{
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*redlock.Lock, context.Context) error{
 		"Extend": func(l *redlock.Lock, ctx context.Context) error { return l.Extend(ctx, 0) },
 		"IsHeld": func(l *redlock.Lock, ctx context.Context) error { _, err := l.IsHeld(ctx); return err },
-	}, func(t *testing.T, r *rig, ask func(*redlock.Lock, context.Context) error) {
-		lock := r.mustLock(r.Manager, "a")
-		r.nodes[0].Set("a", "thief", 0)
+	}, func(t *testing.T, r *rig.Rig, ask func(*redlock.Lock, context.Context) error) {
+		lock := r.MustLock(r.Manager, "a")
+		r.Nodes[0].Set("a", "thief", 0)
 		require.NoError(t, ask(lock, t.Context()))
-		r.nodes[1].FlushAll()
+		r.Nodes[1].FlushAll()
 		require.ErrorIs(t, ask(lock, t.Context()), redlock.ErrLost, redlock.ErrNotHeld)
 		select {
 		case <-lock.Done():
@@ -191,17 +192,17 @@ func TestExtend_Lost(t *testing.T) {
 		}
 		synctest.Wait()
 		require.Equal(t, "Err", lock.Err(), redlock.ErrLost)
-		require.Equal(t, "GET a on node 0", r.nodes[0].Get("a"), "thief")
-		require.Equal(t, "EXISTS a on node 1", r.nodes[1].Exists("a"), false)
+		require.Equal(t, "GET a on node 0", r.Nodes[0].Get("a"), "thief")
+		require.Equal(t, "EXISTS a on node 1", r.Nodes[1].Exists("a"), false)
 	})
 }
 
 // Concurrent extensions of one lock run one after the other.
 func TestExtend_Concurrent(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(10*time.Millisecond, 0) })
+	rig.Bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.SetDelay(10*time.Millisecond, 0) })
 		start := time.Now()
 		var all sync.WaitGroup
 		for i := range 5 {
@@ -219,8 +220,8 @@ func TestExtend_Concurrent(t *testing.T) {
 // ExtendBy adds to the remaining validity, and rejects a duration that is not positive.
 func TestExtendBy_AddsToRemaining(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: 10 * time.Second, Margin: time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{TTL: 10 * time.Second, Margin: time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		faketime.Advance(3 * time.Second)
 		left := lock.Remaining()
 		require.NoError(t, lock.ExtendBy(t.Context(), 4*time.Second))
@@ -235,9 +236,9 @@ func TestExtendBy_AddsToRemaining(t *testing.T) {
 // ExtendBy reports a lock that a majority has lost, and ends it.
 func TestExtendBy_Lost(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		r.setKeys(-1, -1)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
+		r.SetKeys(-1, -1)
 		require.ErrorIs(t, lock.ExtendBy(t.Context(), time.Second), redlock.ErrLost)
 		requirelock.Ended(t, lock, redlock.ErrLost)
 	})
@@ -246,7 +247,7 @@ func TestExtendBy_Lost(t *testing.T) {
 // Extend returns at its deadline.
 func TestExtend_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, _ *rig, lock *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, _ *rig.Rig, lock *redlock.Lock) error {
 		return lock.Extend(ctx, 0)
 	})
 }
@@ -254,7 +255,7 @@ func TestExtend_Deadline(t *testing.T) {
 // ExtendBy returns at its deadline.
 func TestExtendBy_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, _ *rig, lock *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, _ *rig.Rig, lock *redlock.Lock) error {
 		return lock.ExtendBy(ctx, time.Second)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -57,12 +58,12 @@ func TestFence_Increases(t *testing.T) {
 		if seed%2 == 1 { // then nodes may restart without their data, too
 			cfg.RestartGuard = 2 * time.Second
 		}
-		bubble(t, 3, cfg, func(t *testing.T, r *rig) {
+		rig.Bubble(t, 3, cfg, func(t *testing.T, r *rig.Rig) {
 			rng := rand.New(rand.NewPCG(seed, 15))
-			managers := []*redlock.Manager{r.Manager, r.newManager(cfg)}
+			managers := []*redlock.Manager{r.Manager, r.NewManager(cfg)}
 			last := uint64(0)
 			for range 15 {
-				node := r.nodes[rng.IntN(3)]
+				node := r.Nodes[rng.IntN(3)]
 				switch rng.IntN(6) {
 				case 0:
 					node.AdvanceClock(time.Duration(rng.Int64N(int64(2*time.Hour)))*2 - 2*time.Hour)
@@ -97,27 +98,27 @@ func TestFence_Increases(t *testing.T) {
 // written back to the nodes that proposed a lower one.
 func TestFence_OtherMajority(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		advanceFences(r.nodes[0], time.Hour)
-		r.connect()
-		r.nodes[2].SetDelay(0, time.Millisecond)
-		first := r.mustLock(r.Manager, "a", redlock.WithFence())
-		r.mustUnlock(first)
-		r.nodes[0].Kill()
-		requireFenceAfter(t, r.mustLock(r.Manager, "a", redlock.WithFence()), first.Fence())
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		advanceFences(r.Nodes[0], time.Hour)
+		r.Connect()
+		r.Nodes[2].SetDelay(0, time.Millisecond)
+		first := r.MustLock(r.Manager, "a", redlock.WithFence())
+		r.MustUnlock(first)
+		r.Nodes[0].Kill()
+		requireFenceAfter(t, r.MustLock(r.Manager, "a", redlock.WithFence()), first.Fence())
 	})
 }
 
 // A lock keeps its fencing token through extension, renewal, repair and Resume.
 func TestFence_Stable(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), redlock.WithAutoRenew(), redlock.WithTTL(time.Minute))
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithFence(), redlock.WithAutoRenew(), redlock.WithTTL(time.Minute))
 		fence := lock.Fence()
-		r.nodes[0].FlushAll()
-		r.mustExtend(lock, 2*time.Minute)
+		r.Nodes[0].FlushAll()
+		r.MustExtend(lock, 2*time.Minute)
 		faketime.Advance(5 * time.Minute)
-		r.requireKeys("a", 3)
+		r.RequireKeys("a", 3)
 		state, err := r.Inspect(t.Context(), "a")
 		if err != nil || state.Fence != fence || state.Token != lock.Token() || lock.Fence() != fence || !lock.Valid() {
 			t.Errorf("Inspect = %+v, %v; want a valid lock with the fencing token %d", state, err, fence)
@@ -126,26 +127,26 @@ func TestFence_Stable(t *testing.T) {
 		resumed, err := r.Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
 		require.NoError(t, err)
 		require.Equal(t, "Fence after Resume", resumed.Fence(), fence)
-		r.mustUnlock(resumed)
-		r.requireKeys("a", 0)
+		r.MustUnlock(resumed)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Resume recovers the fencing token from any majority.
 func TestFence_ResumeNodeDown(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]redlock.LockOption{
 		"TTL": redlock.WithTTL(time.Hour), "no expiry": redlock.WithNoExpiry(),
-	}, func(t *testing.T, r *rig, expiry redlock.LockOption) {
-		advanceFences(r.nodes[0], 5*time.Second)
-		r.connect()
-		r.nodes[2].SetDelay(0, 10*time.Millisecond) // it misses the write-back of the fencing token
-		lock := r.mustLock(r.Manager, "a", redlock.WithFence(), expiry)
+	}, func(t *testing.T, r *rig.Rig, expiry redlock.LockOption) {
+		advanceFences(r.Nodes[0], 5*time.Second)
+		r.Connect()
+		r.Nodes[2].SetDelay(0, 10*time.Millisecond) // it misses the write-back of the fencing token
+		lock := r.MustLock(r.Manager, "a", redlock.WithFence(), expiry)
 		faketime.Advance(2 * time.Minute) // what does not expire has been confirmed, there too
 		require.NoError(t, lock.Detach())
-		r.nodes[0].Kill()
+		r.Nodes[0].Kill()
 		faketime.Advance(time.Second)
-		resumed, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
+		resumed, err := r.NewManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token(), redlock.WithFence())
 		require.NoError(t, err)
 		requireFenceAfter(t, lock, 0)
 		require.Equal(t, "Fence after Resume", resumed.Fence(), lock.Fence())
@@ -155,28 +156,28 @@ func TestFence_ResumeNodeDown(t *testing.T) {
 // A caller-chosen token gets a higher fencing token each time it is used.
 func TestFence_ReusedToken(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		opts := []redlock.LockOption{redlock.WithToken("mine"), redlock.WithFence()}
-		first := r.mustLock(r.Manager, "a", opts...)
-		_, err := r.newManager(redlock.Config{}).TryLock(t.Context(), "a", opts...)
+		first := r.MustLock(r.Manager, "a", opts...)
+		_, err := r.NewManager(redlock.Config{}).TryLock(t.Context(), "a", opts...)
 		require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
-		r.mustUnlock(first)
-		requireFenceAfter(t, r.mustLock(r.Manager, "a", opts...), first.Fence())
+		r.MustUnlock(first)
+		requireFenceAfter(t, r.MustLock(r.Manager, "a", opts...), first.Fence())
 	})
 }
 
 // Locks with and without a fencing token exclude each other.
 func TestFence_ExcludesPlainLocks(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		other := r.newManager(redlock.Config{})
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		other := r.NewManager(redlock.Config{})
 		for _, opts := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
-			lock := r.mustLock(r.Manager, "a", opts...)
+			lock := r.MustLock(r.Manager, "a", opts...)
 			for _, tried := range [][]redlock.LockOption{{redlock.WithFence()}, nil} {
 				_, err := other.TryLock(t.Context(), "a", tried...)
 				require.ErrorIs(t, err, redlock.ErrTaken)
 			}
-			r.mustUnlock(lock)
+			r.MustUnlock(lock)
 		}
 	})
 }
@@ -184,12 +185,12 @@ func TestFence_ExcludesPlainLocks(t *testing.T) {
 // All resources share one key with at most 1024 counters.
 func TestFence_BoundedCounters(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		for i := range 1100 {
-			r.mustUnlock(r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithFence()))
+			r.MustUnlock(r.MustLock(r.Manager, fmt.Sprint(i), redlock.WithFence()))
 		}
 		var keys, counters int
-		_, err := fmt.Sscanf(r.nodes[0].Do("DBSIZE")+r.nodes[0].Do("HLEN", "redlock:{fence}"), ":%d\r\n:%d", &keys, &counters)
+		_, err := fmt.Sscanf(r.Nodes[0].Do("DBSIZE")+r.Nodes[0].Do("HLEN", "redlock:{fence}"), ":%d\r\n:%d", &keys, &counters)
 		require.NoError(t, err)
 		require.Equal(t, "keys", keys, 1)
 		require.Between(t, "counters", counters, 1, 1024)
@@ -202,14 +203,14 @@ func TestFence_PausedHolder(t *testing.T) {
 	t.Parallel()
 	stale := 0
 	for seed := range uint64(2 * *rounds) {
-		bubble(t, 3, redlock.Config{TTL: 100 * time.Millisecond}, func(t *testing.T, r *rig) {
+		rig.Bubble(t, 3, redlock.Config{TTL: 100 * time.Millisecond}, func(t *testing.T, r *rig.Rig) {
 			var protected fencedStore
 			var mu sync.Mutex
 			var order []uint64 // of the writes that were accepted
 			newest := uint64(0)
 			var work sync.WaitGroup
 			for worker := range uint64(3) {
-				m := r.newManager(redlock.Config{TTL: 100 * time.Millisecond})
+				m := r.NewManager(redlock.Config{TTL: 100 * time.Millisecond})
 				work.Go(func() {
 					rng := rand.New(rand.NewPCG(seed, worker))
 					for range 10 {
@@ -249,13 +250,13 @@ func TestFence_PausedHolder(t *testing.T) {
 // If too few nodes store the fencing token, the error reports the votes.
 func TestFence_NoQuorum(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		advanceFences(r.nodes[0], time.Hour)
-		r.nodes[2].Set("a", "another's", 0)
-		r.connect()
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.SetDelay(0, 10*time.Millisecond) })
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		advanceFences(r.Nodes[0], time.Hour)
+		r.Nodes[2].Set("a", "another's", 0)
+		r.Connect()
+		rig.Each(r.Nodes[:2], func(node *fakeredis.Node) { node.SetDelay(0, 10*time.Millisecond) })
 		asked := 0
-		r.nodes[1].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+		r.Nodes[1].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if strings.HasPrefix(c.Name, "EVAL") {
 				asked++
 				a.Drop = asked > 1 // the write-back of the fencing token
@@ -271,14 +272,14 @@ func TestFence_NoQuorum(t *testing.T) {
 // A late grant does not change the fence while a node is down.
 func TestFence_LateGrantNodeDown(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		advanceFences(r.nodes[2], time.Hour)
-		r.connect()
-		r.nodes[2].SetDelay(0, 300*time.Millisecond)
-		l := r.mustLock(r.Manager, "a", redlock.WithFence(), jobToken)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		advanceFences(r.Nodes[2], time.Hour)
+		r.Connect()
+		r.Nodes[2].SetDelay(0, 300*time.Millisecond)
+		l := r.MustLock(r.Manager, "a", redlock.WithFence(), rig.JobToken)
 		faketime.Advance(time.Second)
-		r.clearFaults(2)
-		r.nodes[0].Kill()
+		r.ClearFaults(2)
+		r.Nodes[0].Kill()
 		s, err := r.Inspect(t.Context(), "a")
 		if err != nil || s.Fence != l.Fence() {
 			t.Errorf("Inspect = fencing token %d, %v; want %d", s.Fence, err, l.Fence())
@@ -290,16 +291,16 @@ func TestFence_LateGrantNodeDown(t *testing.T) {
 // After a loss of data, a caller that was slow to connect still gets a higher fencing token.
 func TestFence_SlowCallerAfterRestart(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		slow := r.newProcess(redlock.Config{})
-		slow.freeze()
-		won := r.lockAsync(slow.Manager, "a", redlock.WithFence())
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		slow := r.NewProcess(redlock.Config{})
+		slow.Freeze()
+		won := r.LockAsync(slow.Manager, "a", redlock.WithFence())
 		faketime.Advance(100 * time.Millisecond)
-		previous := r.mustLock(r.Manager, "a", redlock.WithFence())
-		r.mustUnlock(previous)
+		previous := r.MustLock(r.Manager, "a", redlock.WithFence())
+		r.MustUnlock(previous)
 		faketime.Advance(100 * time.Millisecond)
-		each(r.nodes, (*fakeredis.Node).StartEmpty)
-		each(slow.paths, func(path *fakeredis.Path) { path.Stall(false) })
+		rig.Each(r.Nodes, (*fakeredis.Node).StartEmpty)
+		rig.Each(slow.Paths, func(path *fakeredis.Path) { path.Stall(false) })
 		requireFenceAfter(t, <-won, previous.Fence())
 	})
 }
@@ -307,20 +308,20 @@ func TestFence_SlowCallerAfterRestart(t *testing.T) {
 // A late grant with a higher fencing token does not change the lock's token.
 func TestFence_LateGrant(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
-		func(t *testing.T, r *rig, lost bool) {
-			advanceFences(r.nodes[2], time.Hour)
-			r.connect()
-			r.nodes[2].SetDelay(10*time.Millisecond, 0)
-			r.nodes[2].DropReplies(lost)
-			lock := r.mustLock(r.Manager, "a", redlock.WithFence())
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]bool{"late reply": false, "lost reply": true},
+		func(t *testing.T, r *rig.Rig, lost bool) {
+			advanceFences(r.Nodes[2], time.Hour)
+			r.Connect()
+			r.Nodes[2].SetDelay(10*time.Millisecond, 0)
+			r.Nodes[2].DropReplies(lost)
+			lock := r.MustLock(r.Manager, "a", redlock.WithFence())
 			require.NoError(t, lock.Detach())
 			faketime.Advance(time.Second)
-			r.nodes[2].DropReplies(false)
+			r.Nodes[2].DropReplies(false)
 			if !lost {
-				r.nodes[0].Kill()
+				r.Nodes[0].Kill()
 			}
-			other := r.newManager(redlock.Config{})
+			other := r.NewManager(redlock.Config{})
 			state, err := other.Inspect(t.Context(), "a")
 			require.NoError(t, err)
 			resumed, err := other.Resume(t.Context(), "a", lock.Token())

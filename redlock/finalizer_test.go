@@ -10,15 +10,16 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // newUnownedManager returns a manager that the rig does not close or refer to.
-func newUnownedManager(r *rig, cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
-	r.t.Helper()
-	m := r.newManager(cfg, opts...)
-	r.managers[len(r.managers)-1] = nil
-	r.managers = r.managers[:len(r.managers)-1]
+func newUnownedManager(r *rig.Rig, cfg redlock.Config, opts ...redlock.Option) *redlock.Manager {
+	r.T.Helper()
+	m := r.NewManager(cfg, opts...)
+	r.Managers[len(r.Managers)-1] = nil
+	r.Managers = r.Managers[:len(r.Managers)-1]
 	return m
 }
 
@@ -34,43 +35,43 @@ func collectUntil(done func() bool) bool {
 	return false
 }
 
-func countConnections(r *rig) (total int) {
-	for _, n := range r.nodes {
+func countConnections(r *rig.Rig) (total int) {
+	for _, n := range r.Nodes {
 		total += len(n.Conns())
 	}
 	return total
 }
 
-func requireDisconnected(r *rig) {
-	r.t.Helper()
+func requireDisconnected(r *rig.Rig) {
+	r.T.Helper()
 	if !collectUntil(func() bool { return countConnections(r) == 0 }) {
-		r.t.Fatalf("%d connections remain, want 0", countConnections(r))
+		r.T.Fatalf("%d connections remain, want 0", countConnections(r))
 	}
 }
 
 // A dropped manager leaves no connection, whatever it has done. The bubble fails if it leaves a goroutine.
 func TestFinalizer_LeavesNothing(t *testing.T) {
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig, *redlock.Manager){
-		"unlock": func(r *rig, m *redlock.Manager) { r.mustUnlock(r.mustLock(m, "a", redlock.WithTTL(time.Hour))) },
-		"detach": func(r *rig, m *redlock.Manager) {
-			require.NoError(t, r.mustLock(m, "a", redlock.WithNoExpiry()).Detach())
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*rig.Rig, *redlock.Manager){
+		"unlock": func(r *rig.Rig, m *redlock.Manager) { r.MustUnlock(r.MustLock(m, "a", redlock.WithTTL(time.Hour))) },
+		"detach": func(r *rig.Rig, m *redlock.Manager) {
+			require.NoError(t, r.MustLock(m, "a", redlock.WithNoExpiry()).Detach())
 		},
-		"expire": func(r *rig, m *redlock.Manager) { r.mustLock(m, "a", redlock.WithTTL(time.Second)) },
-		"token":  func(r *rig, m *redlock.Manager) { r.mustUnlock(r.mustLock(m, "a", redlock.WithToken("mine"))) },
-		"list": func(r *rig, m *redlock.Manager) {
-			_, err := m.List(r.t.Context(), "")
+		"expire": func(r *rig.Rig, m *redlock.Manager) { r.MustLock(m, "a", redlock.WithTTL(time.Second)) },
+		"token":  func(r *rig.Rig, m *redlock.Manager) { r.MustUnlock(r.MustLock(m, "a", redlock.WithToken("mine"))) },
+		"list": func(r *rig.Rig, m *redlock.Manager) {
+			_, err := m.List(r.T.Context(), "")
 			require.NoError(t, err)
 		},
-		"timeout": func(r *rig, m *redlock.Manager) { waitBehindKey(r, m, time.Hour) },
-		"wait":    func(r *rig, m *redlock.Manager) { waitBehindKey(r, m, time.Second) },
-		"abandoned keys": func(r *rig, m *redlock.Manager) {
-			failUnlock(r, r.mustLock(m, "a", jobToken, redlock.WithTTL(time.Hour)))
+		"timeout": func(r *rig.Rig, m *redlock.Manager) { waitBehindKey(r, m, time.Hour) },
+		"wait":    func(r *rig.Rig, m *redlock.Manager) { waitBehindKey(r, m, time.Second) },
+		"abandoned keys": func(r *rig.Rig, m *redlock.Manager) {
+			failUnlock(r, r.MustLock(m, "a", rig.JobToken, redlock.WithTTL(time.Hour)))
 		},
-		"dead node": func(r *rig, m *redlock.Manager) {
-			r.nodes[0].Kill()
-			r.mustUnlock(r.mustLock(m, "a"))
+		"dead node": func(r *rig.Rig, m *redlock.Manager) {
+			r.Nodes[0].Kill()
+			r.MustUnlock(r.MustLock(m, "a"))
 		},
-	}, func(_ *testing.T, r *rig, use func(*rig, *redlock.Manager)) {
+	}, func(_ *testing.T, r *rig.Rig, use func(*rig.Rig, *redlock.Manager)) {
 		var m *redlock.Manager // its own hooks do not keep it alive
 		hooks := redlock.Hooks{NodeUp: func(redlock.NodeEvent) { m.Held() }}
 		m = newUnownedManager(r, redlock.Config{}, redlock.WithHooks(hooks))
@@ -83,9 +84,9 @@ func TestFinalizer_LeavesNothing(t *testing.T) {
 // waits again keeps them for the next time.
 func TestFinalizer_Subscription(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		m := r.newManager(redlock.Config{})
-		r.mustUnlock(r.mustLock(m, "a"))
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		m := r.NewManager(redlock.Config{})
+		r.MustUnlock(r.MustLock(m, "a"))
 		faketime.Advance(time.Second)
 		before := countConnections(r)
 		for i, want := range []int{0, 3} {
@@ -100,42 +101,42 @@ func TestFinalizer_Subscription(t *testing.T) {
 
 // A renewed lock lasts although nothing refers to it or to its manager.
 func TestFinalizer_RenewedLock(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := weak.Make(r.mustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithAutoRenew()))
-		if collectUntil(func() bool { return !r.nodes[0].Exists("a") }) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := weak.Make(r.MustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithAutoRenew()))
+		if collectUntil(func() bool { return !r.Nodes[0].Exists("a") }) {
 			t.Fatal("the lock has expired")
 		}
-		r.requireKeys("a", 3)
-		r.mustUnlock(lock.Value())
+		r.RequireKeys("a", 3)
+		r.MustUnlock(lock.Value())
 		requireDisconnected(r)
 	})
 }
 
 // A dropped manager finishes its pending releases.
 func TestFinalizer_PendingRelease(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-		r.nodes[2].Kill()
-		r.mustUnlock(lock)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(newUnownedManager(r, redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		r.Nodes[2].Kill()
+		r.MustUnlock(lock)
 		if collectUntil(func() bool { return countConnections(r) == 0 }) {
 			t.Error("the manager has stopped with a pending release")
 		}
-		r.nodes[2].Start()
+		r.Nodes[2].Start()
 		requireDisconnected(r)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // A release that a closed client can never send does not keep a dropped manager's goroutines, which
 // would fail the bubble.
 func TestFinalizer_ClosedClient(t *testing.T) {
-	forEachCase(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string][]redlock.LockOption{
 		"generated token":   {redlock.WithNoExpiry()},
-		"chosen token":      {redlock.WithTTL(time.Hour), jobToken},
-		"chosen, no expiry": {redlock.WithNoExpiry(), jobToken},
-	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		client := r.newClient(redis.Options{})
-		lock := r.mustLock(newUnownedManager(r, onClient(client)), "a", opts...)
+		"chosen token":      {redlock.WithTTL(time.Hour), rig.JobToken},
+		"chosen, no expiry": {redlock.WithNoExpiry(), rig.JobToken},
+	}, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		client := r.NewClient(redis.Options{})
+		lock := r.MustLock(newUnownedManager(r, rig.OnClient(client)), "a", opts...)
 		require.NoError(t, client.Close())
 		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
 		collectUntil(func() bool { return false })

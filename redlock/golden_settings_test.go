@@ -24,6 +24,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/golden"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -66,8 +67,8 @@ func ofNode(node redlock.Node, set func(n *fakeredis.Node)) func(t *testing.T) e
 	node.Host = cmp.Or(node.Host, "10.0.0.1")
 	return func(t *testing.T) (err error) {
 		cfg := redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: 3 * time.Second}
-		bubble(t, 1, cfg, func(t *testing.T, r *rig) {
-			set(r.nodes[0])
+		rig.Bubble(t, 1, cfg, func(t *testing.T, r *rig.Rig) {
+			set(r.Nodes[0])
 			err = r.Ping(t.Context())
 		})
 		return err
@@ -127,7 +128,7 @@ var nodeErrors = []errorCase{
 // ofSentinels is the error of a Ping of a master behind Sentinels with a fault.
 func ofSentinels(fault func(n *fakeredis.Node)) func(t *testing.T) error {
 	return func(t *testing.T) (err error) {
-		behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
+		rig.BehindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig.Rig, fakes []*fakeredis.Sentinel) {
 			for _, f := range fakes {
 				fault(f.Node)
 			}
@@ -225,7 +226,7 @@ var settingErrors = []errorCase{
 
 // ofTry is the error of a TryLock.
 func ofTry(resource string, opts ...redlock.LockOption) func(t *testing.T) error {
-	return onThree(func(t *testing.T, r *rig) error {
+	return onThree(func(t *testing.T, r *rig.Rig) error {
 		_, err := r.TryLock(t.Context(), resource, opts...)
 		return err
 	})
@@ -233,8 +234,8 @@ func ofTry(resource string, opts ...redlock.LockOption) func(t *testing.T) error
 
 // ofResume is the error of a Resume of what is kept without expiry under "run-42".
 func ofResume(token string, opts ...redlock.LockOption) func(t *testing.T) error {
-	return onThree(func(t *testing.T, r *rig) error {
-		for _, node := range r.nodes {
+	return onThree(func(t *testing.T, r *rig.Rig) error {
+		for _, node := range r.Nodes {
 			node.Set("report", "run-42", 0)
 		}
 		_, err := r.Resume(t.Context(), "report", token, opts...)
@@ -243,28 +244,30 @@ func ofResume(token string, opts ...redlock.LockOption) func(t *testing.T) error
 }
 
 func ofPrefix(prefix string) func(t *testing.T) error {
-	return onThree(func(t *testing.T, r *rig) error {
+	return onThree(func(t *testing.T, r *rig.Rig) error {
 		_, err := r.ForceUnlockAll(t.Context(), prefix)
 		return err
 	})
 }
 
 func ofExtendBy(d time.Duration) func(t *testing.T) error {
-	return withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error { return lock.ExtendBy(t.Context(), d) })
+	return withLock(func(t *testing.T, _ *rig.Rig, lock *redlock.Lock) error { return lock.ExtendBy(t.Context(), d) })
 }
 
 // ofOtherData is the error of a call for a name that a majority keeps a list under.
-func ofOtherData(call func(r *rig) error) func(t *testing.T) error {
-	return onThree(func(t *testing.T, r *rig) error {
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.Do("RPUSH", "report", "no", "lock") })
+func ofOtherData(call func(r *rig.Rig) error) func(t *testing.T) error {
+	return onThree(func(t *testing.T, r *rig.Rig) error {
+		rig.Each(r.Nodes[:2], func(node *fakeredis.Node) { node.Do("RPUSH", "report", "no", "lock") })
 		return call(r)
 	})
 }
 
 var argumentErrors = []errorCase{
-	{"TryLock of a name that other data has", ofOtherData(func(r *rig) error { return tryLockReport(r.t.Context(), r) })},
-	{"Lock of it", ofOtherData(func(r *rig) error {
-		_, err := r.Lock(r.t.Context(), "report")
+	{"TryLock of a name that other data has", ofOtherData(func(r *rig.Rig) error {
+		return tryLockReport(r.T.Context(), r)
+	})},
+	{"Lock of it", ofOtherData(func(r *rig.Rig) error {
+		_, err := r.Lock(r.T.Context(), "report")
 		return err
 	})},
 	{"WithLogger(nil)", ofConfig(redlock.Config{}, redlock.WithLogger(nil))},
@@ -281,8 +284,8 @@ var argumentErrors = []errorCase{
 	{"WithMaxHold(-1s)", ofTry("report", redlock.WithMaxHold(-time.Second))},
 	{"WithMaxHold and WithNoExpiry", ofTry("report", redlock.WithMaxHold(time.Second), redlock.WithNoExpiry())},
 	{"WithAutoRenew and WithNoExpiry", ofTry("report", redlock.WithAutoRenew(), redlock.WithNoExpiry())},
-	{"WithAutoRenew and too short a TTL", onThree(func(t *testing.T, r *rig) error {
-		_, err := r.newManager(redlock.Config{RenewInterval: 4 * time.Second}).
+	{"WithAutoRenew and too short a TTL", onThree(func(t *testing.T, r *rig.Rig) error {
+		_, err := r.NewManager(redlock.Config{RenewInterval: 4 * time.Second}).
 			TryLock(t.Context(), "report", redlock.WithAutoRenew(), redlock.WithTTL(time.Second))
 		return err
 	})},
@@ -293,25 +296,25 @@ var argumentErrors = []errorCase{
 	{"WithPermits(0)", ofTry("report", redlock.WithPermits(0))},
 	{"WithPermits(1025)", ofTry("report", redlock.WithPermits(1025))},
 	{"WithBackoff(nil)", ofTry("report", redlock.WithBackoff(nil))},
-	{"Resume WithFence of a lock that has none", onThree(func(t *testing.T, r *rig) error {
-		each(r.nodes, func(node *fakeredis.Node) { node.Set("report", "run-42", time.Minute) })
+	{"Resume WithFence of a lock that has none", onThree(func(t *testing.T, r *rig.Rig) error {
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.Set("report", "run-42", time.Minute) })
 		_, err := r.Resume(t.Context(), "report", "run-42", redlock.WithFence())
 		return err
 	})},
-	{"WithNoExpiry and a RestartGuard", onThree(func(t *testing.T, r *rig) error {
-		m := r.newManager(redlock.Config{RestartGuard: time.Minute})
+	{"WithNoExpiry and a RestartGuard", onThree(func(t *testing.T, r *rig.Rig) error {
+		m := r.NewManager(redlock.Config{RestartGuard: time.Minute})
 		_, err := m.TryLock(t.Context(), "report", redlock.WithNoExpiry())
 		return err
 	})},
-	{"Do without a function", onThree(func(t *testing.T, r *rig) error { return r.Do(t.Context(), "report", nil) })},
-	{"Extend by -1s", withLock(func(t *testing.T, _ *rig, lock *redlock.Lock) error {
+	{"Do without a function", onThree(func(t *testing.T, r *rig.Rig) error { return r.Do(t.Context(), "report", nil) })},
+	{"Extend by -1s", withLock(func(t *testing.T, _ *rig.Rig, lock *redlock.Lock) error {
 		return lock.Extend(t.Context(), -time.Second)
 	})},
 	{"ExtendBy 0s", ofExtendBy(0)},
 	{"ExtendBy 292 years", ofExtendBy(math.MaxInt64)},
-	{"Unlock of nil", onThree(func(t *testing.T, r *rig) error { return r.Unlock(t.Context(), nil) })},
-	{"Unlock of another manager's lock", withLock(func(t *testing.T, r *rig, lock *redlock.Lock) error {
-		return r.newManager(redlock.Config{}).Unlock(t.Context(), lock)
+	{"Unlock of nil", onThree(func(t *testing.T, r *rig.Rig) error { return r.Unlock(t.Context(), nil) })},
+	{"Unlock of another manager's lock", withLock(func(t *testing.T, r *rig.Rig, lock *redlock.Lock) error {
+		return r.NewManager(redlock.Config{}).Unlock(t.Context(), lock)
 	})},
 	{"Resume without a token", ofResume("")},
 	{"Resume WithToken", ofResume("run-42", redlock.WithToken("run-42"))},

@@ -18,6 +18,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -40,10 +41,10 @@ var scriptTexts = []struct{ name, text string }{
 func TestGolden_Wire(t *testing.T) {
 	t.Parallel()
 	tr := new(transcript)
-	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofOneNode(r) })
-	bubble(t, 3, wireConfig, func(_ *testing.T, r *rig) { tr.ofThreeNodes(r) })
-	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofSettings(r) })
-	bubble(t, 1, wireConfig, func(_ *testing.T, r *rig) { tr.ofReader(r) })
+	rig.Bubble(t, 1, wireConfig, func(_ *testing.T, r *rig.Rig) { tr.ofOneNode(r) })
+	rig.Bubble(t, 3, wireConfig, func(_ *testing.T, r *rig.Rig) { tr.ofThreeNodes(r) })
+	rig.Bubble(t, 1, wireConfig, func(_ *testing.T, r *rig.Rig) { tr.ofSettings(r) })
+	rig.Bubble(t, 1, wireConfig, func(_ *testing.T, r *rig.Rig) { tr.ofReader(r) })
 	tr.ofSentinel(t)
 	for _, script := range scriptTexts {
 		tr.title("the script " + script.name + ", without its comments")
@@ -66,8 +67,8 @@ type transcript struct {
 }
 
 // follow records the first node of r from now on, except for some connections.
-func (tr *transcript) follow(r *rig, others ...int) {
-	tr.node = r.nodes[0]
+func (tr *transcript) follow(r *rig.Rig, others ...int) {
+	tr.node = r.Nodes[0]
 	tr.others = others
 }
 
@@ -146,116 +147,116 @@ func wireLine(c fakeredis.Command) string {
 }
 
 // ofOneNode records calls whose commands on one node have one possible order.
-func (tr *transcript) ofOneNode(r *rig) {
-	ctx, node := r.t.Context(), r.nodes[0]
-	rival := r.newManager(wireConfig)
-	require.NoError(r.t, rival.Ping(ctx))
+func (tr *transcript) ofOneNode(r *rig.Rig) {
+	ctx, node := r.T.Context(), r.Nodes[0]
+	rival := r.NewManager(wireConfig)
+	require.NoError(r.T, rival.Ping(ctx))
 	tr.follow(r, node.Conns()...)
-	tr.section("the first call connects; Ping", func() { r.connect() })
+	tr.section("the first call connects; Ping", func() { r.Connect() })
 	var lock *redlock.Lock
-	tr.section("TryLock, and the first attempt of Lock", func() { lock = r.mustLock(r.Manager, "report") })
-	tr.section("Extend, and each renewal", func() { require.NoError(r.t, lock.Extend(ctx, time.Minute)) })
+	tr.section("TryLock, and the first attempt of Lock", func() { lock = r.MustLock(r.Manager, "report") })
+	tr.section("Extend, and each renewal", func() { require.NoError(r.T, lock.Extend(ctx, time.Minute)) })
 	tr.section("IsHeld", func() {
 		_, err := lock.IsHeld(ctx)
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
 	tr.section("IsLocked", func() {
 		_, err := r.IsLocked(ctx, "report")
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
 	tr.section("Inspect", func() {
 		_, err := r.Inspect(ctx, "report")
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
 	tr.section("List", func() {
 		_, err := r.List(ctx, "re")
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
-	tr.section("Unlock", func() { require.NoError(r.t, lock.Unlock(ctx)) })
+	tr.section("Unlock", func() { require.NoError(r.T, lock.Unlock(ctx)) })
 
-	tr.section("TryLock WithToken", func() { lock = r.mustLock(r.Manager, "report", redlock.WithToken("import-42")) })
-	require.NoError(r.t, lock.Unlock(ctx))
-	tr.section("TryLock WithNoExpiry", func() { lock = r.mustLock(r.Manager, "report", redlock.WithNoExpiry()) })
-	require.NoError(r.t, lock.Unlock(ctx))
+	tr.section("TryLock WithToken", func() { lock = r.MustLock(r.Manager, "report", redlock.WithToken("import-42")) })
+	require.NoError(r.T, lock.Unlock(ctx))
+	tr.section("TryLock WithNoExpiry", func() { lock = r.MustLock(r.Manager, "report", redlock.WithNoExpiry()) })
+	require.NoError(r.T, lock.Unlock(ctx))
 
-	lock = r.mustLock(r.Manager, "report", redlock.WithToken("import-42"), redlock.WithNoExpiry())
-	tr.section("Unlock after both", func() { require.NoError(r.t, lock.Unlock(ctx)) })
+	lock = r.MustLock(r.Manager, "report", redlock.WithToken("import-42"), redlock.WithNoExpiry())
+	tr.section("Unlock after both", func() { require.NoError(r.T, lock.Unlock(ctx)) })
 
-	tr.section("TryLock WithFence", func() { lock = r.mustLock(r.Manager, "report", redlock.WithFence()) })
-	require.NoError(r.t, lock.Unlock(ctx))
+	tr.section("TryLock WithFence", func() { lock = r.MustLock(r.Manager, "report", redlock.WithFence()) })
+	require.NoError(r.T, lock.Unlock(ctx))
 
-	held := r.mustLock(rival, "report")
+	held := r.MustLock(rival, "report")
 	tr.section("Resume", func() {
 		resumed, err := r.Resume(ctx, "report", held.Token())
 		lock = resumed
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
-	require.NoError(r.t, lock.Unlock(ctx))
+	require.NoError(r.T, lock.Unlock(ctx))
 	_ = held.Unlock(ctx)
 
 	tr.ofWaiter(r, rival, "a lock")
 	tr.ofWaiter(r, rival, "a permit", redlock.WithPermits(1))
 
-	r.mustLock(rival, "report")
-	tr.section("ForceUnlock", func() { require.NoError(r.t, r.ForceUnlock(ctx, "report")) })
-	r.mustLock(rival, "report")
+	r.MustLock(rival, "report")
+	tr.section("ForceUnlock", func() { require.NoError(r.T, r.ForceUnlock(ctx, "report")) })
+	r.MustLock(rival, "report")
 	tr.section("ForceUnlockAll", func() {
 		_, err := r.ForceUnlockAll(ctx, "re")
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
 
-	lock = r.mustLock(r.Manager, "report")
+	lock = r.MustLock(r.Manager, "report")
 	tr.section("Extend, on a node that has forgotten its scripts", func() {
 		node.ScriptFlush()
-		require.NoError(r.t, lock.Extend(ctx, time.Minute))
+		require.NoError(r.T, lock.Extend(ctx, time.Minute))
 	})
 }
 
 // ofWaiter records a call that waits for the rival.
-func (tr *transcript) ofWaiter(r *rig, rival *redlock.Manager, what string, opts ...redlock.LockOption) {
-	ctx := r.t.Context()
-	lock := r.mustLock(rival, "report", opts...)
-	r.setRoundTrip(rtt)
-	defer r.setRoundTrip(0)
+func (tr *transcript) ofWaiter(r *rig.Rig, rival *redlock.Manager, what string, opts ...redlock.LockOption) {
+	ctx := r.T.Context()
+	lock := r.MustLock(rival, "report", opts...)
+	r.SetRoundTrip(rig.RTT)
+	defer r.SetRoundTrip(0)
 	var won <-chan *redlock.Lock
 	tr.section("Lock waits for "+what+inNoOrder, func() {
-		won = r.lockAsync(r.Manager, "report", opts...)
-		faketime.Advance(20 * rtt)
+		won = r.LockAsync(r.Manager, "report", opts...)
+		faketime.Advance(20 * rig.RTT)
 	})
 	tr.section("its holder releases"+inNoOrder, func() {
-		require.NoError(r.t, lock.Unlock(ctx))
+		require.NoError(r.T, lock.Unlock(ctx))
 		lock = <-won
-		faketime.Advance(5 * rtt)
+		faketime.Advance(5 * rig.RTT)
 	})
 	tr.section("Unlock after waiting", func() {
-		require.NoError(r.t, lock.Unlock(ctx))
+		require.NoError(r.T, lock.Unlock(ctx))
 		faketime.Advance(1100 * time.Millisecond)
 	})
 }
 
 // ofThreeNodes records what one node is sent where it stands apart from the others.
-func (tr *transcript) ofThreeNodes(r *rig) {
-	ctx, node := r.t.Context(), r.nodes[0]
-	r.connect()
+func (tr *transcript) ofThreeNodes(r *rig.Rig) {
+	ctx, node := r.T.Context(), r.Nodes[0]
+	r.Connect()
 	tr.follow(r)
-	for _, other := range r.nodes[1:] {
+	for _, other := range r.Nodes[1:] {
 		other.Set("lock:report", "somebody else's", time.Minute)
 		other.SetDelay(time.Millisecond, 0) // once they have refused, nothing more is sent to the first
 	}
 	tr.section("a try that failed where others had refused it: nobody is told", func() {
 		_, err := r.TryLock(ctx, "report")
-		require.ErrorIs(r.t, err, redlock.ErrTaken)
+		require.ErrorIs(r.T, err, redlock.ErrTaken)
 	})
-	for _, other := range r.nodes[1:] {
+	for _, other := range r.Nodes[1:] {
 		other.FlushAll()
 		other.SetDelay(0, 0)
 	}
-	lock := r.mustLock(r.Manager, "report")
+	lock := r.MustLock(r.Manager, "report")
 	node.FlushAll()
 	tr.section("Extend, on a node that has lost the key: it is given back", func() {
-		require.NoError(r.t, lock.Extend(ctx, 0))
+		require.NoError(r.T, lock.Extend(ctx, 0))
 	})
-	require.NoError(r.t, lock.Unlock(ctx))
+	require.NoError(r.T, lock.Unlock(ctx))
 
 	once := true
 	node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
@@ -264,60 +265,60 @@ func (tr *transcript) ofThreeNodes(r *rig) {
 		}
 		return a
 	})
-	tr.section("a connection that ends before the answer to an acquire", func() { lock = r.mustLock(r.Manager, "report") })
+	tr.section("a connection that ends before the answer to an acquire", func() { lock = r.MustLock(r.Manager, "report") })
 	node.OnCommand(nil)
-	require.NoError(r.t, lock.Unlock(ctx))
+	require.NoError(r.T, lock.Unlock(ctx))
 }
 
 // ofSettings records what the settings of a node change.
-func (tr *transcript) ofSettings(r *rig) {
-	ctx, node := r.t.Context(), r.nodes[0]
+func (tr *transcript) ofSettings(r *rig.Rig) {
+	ctx, node := r.T.Context(), r.Nodes[0]
 	with := func(n redlock.Node) *redlock.Manager {
 		cfg := wireConfig
 		cfg.Nodes = []redlock.Node{n}
-		return r.newManager(cfg)
+		return r.NewManager(cfg)
 	}
 	tr.follow(r)
 	node.SetUser("locker", "secret")
 	user := redlock.Node{Host: "10.0.0.1", Username: "locker", Password: "secret", DB: 3}
 	m := with(user)
 	var lock *redlock.Lock
-	tr.section("with a user, a password and database 3: connecting and TryLock", func() { lock = r.mustLock(m, "report") })
-	tr.section("Unlock there", func() { require.NoError(r.t, lock.Unlock(ctx)) })
+	tr.section("with a user, a password and database 3: connecting and TryLock", func() { lock = r.MustLock(m, "report") })
+	tr.section("Unlock there", func() { require.NoError(r.T, lock.Unlock(ctx)) })
 
 	node.SetReplicas(1, 0)
 	m = with(redlock.Node{Host: "10.0.0.1", Replicas: 1})
-	require.NoError(r.t, m.Ping(ctx))
-	tr.section("with Replicas: 1, TryLock", func() { lock = r.mustLock(m, "report") })
-	tr.section("Extend there", func() { require.NoError(r.t, lock.Extend(ctx, time.Minute)) })
+	require.NoError(r.T, m.Ping(ctx))
+	tr.section("with Replicas: 1, TryLock", func() { lock = r.MustLock(m, "report") })
+	tr.section("Extend there", func() { require.NoError(r.T, lock.Extend(ctx, time.Minute)) })
 	token := lock.Token()
 	other := with(redlock.Node{Host: "10.0.0.1", Replicas: 1})
-	require.NoError(r.t, other.Ping(ctx))
+	require.NoError(r.T, other.Ping(ctx))
 	tr.section("Resume there", func() {
 		_, err := other.Resume(ctx, "report", token)
-		require.NoError(r.t, err)
+		require.NoError(r.T, err)
 	})
-	require.NoError(r.t, lock.Unlock(ctx))
+	require.NoError(r.T, lock.Unlock(ctx))
 
-	m = with(redlock.Client(r.newClient(redis.Options{})))
-	tr.section("through a client that was given: connecting"+inNoOrder, func() { require.NoError(r.t, m.Ping(ctx)) })
-	tr.section("TryLock there", func() { lock = r.mustLock(m, "report") })
-	tr.section("Unlock there", func() { require.NoError(r.t, lock.Unlock(ctx)) })
-	require.NoError(r.t, m.Close(ctx)) // before its client
+	m = with(redlock.Client(r.NewClient(redis.Options{})))
+	tr.section("through a client that was given: connecting"+inNoOrder, func() { require.NoError(r.T, m.Ping(ctx)) })
+	tr.section("TryLock there", func() { lock = r.MustLock(m, "report") })
+	tr.section("Unlock there", func() { require.NoError(r.T, lock.Unlock(ctx)) })
+	require.NoError(r.T, m.Close(ctx)) // before its client
 }
 
 // ofSentinel records the commands of a Sentinel. They come from two connections, in any order.
 func (tr *transcript) ofSentinel(t *testing.T) {
 	var mu sync.Mutex
 	var lines []string // guarded by mu
-	behindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
+	rig.BehindSentinels(t, redlock.Node{}, func(_ *testing.T, r *rig.Rig, fakes []*fakeredis.Sentinel) {
 		fakes[0].OnCommand(func(c fakeredis.Command) fakeredis.Action {
 			mu.Lock()
 			defer mu.Unlock()
 			lines = append(lines, wireLine(c))
 			return fakes[0].Reply(c)
 		})
-		r.connect()
+		r.Connect()
 		synctest.Wait()
 		fakes[0].OnCommand(fakes[0].Reply) // what Close sends depends on a race with closing the connection
 	})
@@ -330,12 +331,12 @@ func (tr *transcript) ofSentinel(t *testing.T) {
 	}
 }
 
-func (tr *transcript) ofReader(r *rig) {
-	r.mustUnlock(r.mustLock(r.Manager, "report", asReader)) // loads the script
+func (tr *transcript) ofReader(r *rig.Rig) {
+	r.MustUnlock(r.MustLock(r.Manager, "report", asReader)) // loads the script
 	tr.follow(r)
 	tr.section("a reader acquires, extends and releases", func() {
-		reader := r.mustLock(r.Manager, "report", asReader)
-		r.mustExtend(reader, time.Minute)
-		r.mustUnlock(reader)
+		reader := r.MustLock(r.Manager, "report", asReader)
+		r.MustExtend(reader, time.Minute)
+		r.MustUnlock(reader)
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -34,15 +35,15 @@ func requireOneHolder(t *testing.T, lost *redlock.Lock, rival *redlock.Manager) 
 }
 
 // holdAtPhases runs f with a lock that is not renewed, at several times between two heartbeats. configure may be nil.
-func holdAtPhases(t *testing.T, configure func(*fakeredis.Node), f func(t *testing.T, r *rig, lock *redlock.Lock)) {
+func holdAtPhases(t *testing.T, configure func(*fakeredis.Node), f func(t *testing.T, r *rig.Rig, lock *redlock.Lock)) {
 	t.Helper()
 	for _, age := range []time.Duration{time.Millisecond, 1100 * time.Millisecond, 2900 * time.Millisecond} {
 		t.Run(fmt.Sprint(age), func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 				if configure != nil {
-					configure(r.nodes[0])
+					configure(r.Nodes[0])
 				}
-				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
+				lock := r.MustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
 				faketime.Advance(age)
 				f(t, r, lock)
 			})
@@ -51,7 +52,7 @@ func holdAtPhases(t *testing.T, configure func(*fakeredis.Node), f func(t *testi
 }
 
 // onEachInfo runs holdAtPhases with the whole of INFO replication, and with only the role.
-func onEachInfo(t *testing.T, f func(t *testing.T, r *rig, lock *redlock.Lock)) {
+func onEachInfo(t *testing.T, f func(t *testing.T, r *rig.Rig, lock *redlock.Lock)) {
 	t.Helper()
 	t.Run("whole", func(t *testing.T) { holdAtPhases(t, nil, f) })
 	t.Run("role only", func(t *testing.T) { holdAtPhases(t, (*fakeredis.Node).ReportRoleOnly, f) })
@@ -60,12 +61,12 @@ func onEachInfo(t *testing.T, f func(t *testing.T, r *rig, lock *redlock.Lock)) 
 // A holder leaves a demoted primary that keeps its connections, before a rival can acquire on the new one.
 func TestGrace_MovedEndpoint(t *testing.T) {
 	t.Parallel()
-	onEachInfo(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
-		rival := r.newManager(redlock.Config{})
+	onEachInfo(t, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
+		rival := r.NewManager(redlock.Config{})
 		require.NoError(t, rival.Ping(t.Context()))
-		promoted := r.net.Start(t, nodeAddress(1))
-		r.nodes[0].Demote()
-		r.net.Redirect(nodeAddress(0), promoted)
+		promoted := r.Net.Start(t, rig.NodeAddress(1))
+		r.Nodes[0].Demote()
+		r.Net.Redirect(rig.NodeAddress(0), promoted)
 		requireOneHolder(t, lock, rival)
 	})
 }
@@ -73,22 +74,22 @@ func TestGrace_MovedEndpoint(t *testing.T) {
 // A holder notices that a proxy has moved its connection to an empty server.
 func TestGrace_Proxy(t *testing.T) {
 	t.Parallel()
-	onEachInfo(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
-		r.nodes[0].ReplaceBehindProxy()
-		requireOneHolder(t, lock, r.newManager(redlock.Config{}))
+	onEachInfo(t, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
+		r.Nodes[0].ReplaceBehindProxy()
+		requireOneHolder(t, lock, r.NewManager(redlock.Config{}))
 	})
 }
 
 // A former master that is promoted again is another server, although it keeps its run_id.
 func TestGrace_PromotedAgain(t *testing.T) {
 	t.Parallel()
-	holdAtPhases(t, nil, func(t *testing.T, r *rig, lock *redlock.Lock) {
-		rival := r.newManager(r.config)
-		r.timeLock(rival)
-		r.nodes[0].Demote()
-		r.nodes[0].FlushAll()
-		r.nodes[0].KillClients()
-		r.nodes[0].SetRole("master")
+	holdAtPhases(t, nil, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
+		rival := r.NewManager(r.Config)
+		timeLock(r, rival)
+		r.Nodes[0].Demote()
+		r.Nodes[0].FlushAll()
+		r.Nodes[0].KillClients()
+		r.Nodes[0].SetRole("master")
 		faketime.Advance(time.Second) // no failover is faster
 		requireOneHolder(t, lock, rival)
 	})
@@ -97,11 +98,11 @@ func TestGrace_PromotedAgain(t *testing.T) {
 // Without master_replid2, that needs a manager that has seen the server as a replica.
 func TestGrace_PromotedAgainRoleOnly(t *testing.T) {
 	t.Parallel()
-	holdAtPhases(t, (*fakeredis.Node).ReportRoleOnly, func(t *testing.T, r *rig, lock *redlock.Lock) {
-		r.nodes[0].Demote()
+	holdAtPhases(t, (*fakeredis.Node).ReportRoleOnly, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
+		r.Nodes[0].Demote()
 		faketime.Advance(3 * time.Second)
-		r.nodes[0].FlushAll()
-		r.nodes[0].SetRole("master")
+		r.Nodes[0].FlushAll()
+		r.Nodes[0].SetRole("master")
 		faketime.Advance(noticeTime)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 	})
@@ -110,12 +111,12 @@ func TestGrace_PromotedAgainRoleOnly(t *testing.T) {
 // A busy rival on a failover client gets no lock from a new master that has the scripts, until the holder has checked.
 func TestGrace_FailoverClient(t *testing.T) {
 	t.Parallel()
-	behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
+	rig.BehindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig.Rig, fakes []*fakeredis.Sentinel) {
 		holder, rival := managerOn(r, sentinelKinds["client"]), managerOn(r, sentinelKinds["client"])
-		r.timeLock(r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: nodeHost(1)}}})) // loads the scripts
-		lock := r.mustLock(holder, "a")
+		timeLock(r, r.NewManager(redlock.Config{Nodes: []redlock.Node{{Host: rig.NodeHost(1)}}})) // loads the scripts
+		lock := r.MustLock(holder, "a")
 		requirelock.Taken(t, rival, "a")
-		each(fakes, func(s *fakeredis.Sentinel) { s.SwitchMaster(nodeAddress(1)) })
+		rig.Each(fakes, func(s *fakeredis.Sentinel) { s.SwitchMaster(rig.NodeAddress(1)) })
 		synctest.Wait()
 		requireOneHolder(t, lock, rival)
 	})
@@ -126,13 +127,13 @@ func TestGrace_SilentThirdNode(t *testing.T) {
 	t.Parallel()
 	for phase := range 4 {
 		t.Run(fmt.Sprint(phase), func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
-				r.nodes[2].Blackhole(true)
-				r.connect()
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+				r.Nodes[2].Blackhole(true)
+				r.Connect()
 				faketime.Advance(10*time.Second + time.Duration(phase)*time.Second)
-				lock := r.mustLock(r.Manager, "a")
+				lock := r.MustLock(r.Manager, "a")
 				faketime.Advance(999 * time.Millisecond)
-				r.nodes[0].StartEmpty()
+				r.Nodes[0].StartEmpty()
 				faketime.Advance(noticeTime)
 				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 			})
@@ -146,16 +147,16 @@ func TestGrace_InfoDenied(t *testing.T) {
 	t.Parallel()
 	for reply, denied := range map[string]bool{"NOPERM no permissions to run 'info'": true, "ERR unknown command": false} {
 		var log strings.Builder
-		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.nodes[0].FailWith("info", reply)
-			lock := r.mustLock(r.Manager, "a")
-			r.nodes[0].KillClients()
-			faketime.Advance(graceRetry)
+		rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			r.Nodes[0].FailWith("info", reply)
+			lock := r.MustLock(r.Manager, "a")
+			r.Nodes[0].KillClients()
+			faketime.Advance(rig.GraceRetry)
 			requirelock.Held(t, lock)
-			r.nodes[0].StartEmpty()
-			faketime.Advance(graceRetry)
+			r.Nodes[0].StartEmpty()
+			faketime.Advance(rig.GraceRetry)
 			require.Equal(t, "lost", errors.Is(lock.Err(), redlock.ErrLost), denied)
-			require.Equal(t, "the wait", r.timeLock(r.Manager), 0)
+			require.Equal(t, "the wait", timeLock(r, r.Manager), 0)
 		}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		require.Equal(t, "one warning of +info", strings.Count(log.String(), "+info") == 1, denied)
 	}
@@ -164,11 +165,11 @@ func TestGrace_InfoDenied(t *testing.T) {
 // A server that refuses INFO for one session is the same server afterwards.
 func TestGrace_InfoGap(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 		for _, reply := range []string{"", "ERR try again", ""} {
-			r.nodes[0].FailWith("info", reply)
-			r.nodes[0].KillClients()
-			require.Between(t, "the wait", r.timeLock(r.Manager), 0, 250*time.Millisecond)
+			r.Nodes[0].FailWith("info", reply)
+			r.Nodes[0].KillClients()
+			require.Between(t, "the wait", timeLock(r, r.Manager), 0, 250*time.Millisecond)
 		}
 	})
 }
@@ -176,14 +177,14 @@ func TestGrace_InfoGap(t *testing.T) {
 // The checks behind its acquires spare a busy client the heartbeat, which would take another connection.
 func TestGrace_BusyClient(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		client := r.newClient(redis.Options{})
-		m := r.newManager(onClient(client))
-		r.timeLock(m)
-		r.nodes[0].SetDelay(0, 150*time.Millisecond)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		client := r.NewClient(redis.Options{})
+		m := r.NewManager(rig.OnClient(client))
+		timeLock(r, m)
+		r.Nodes[0].SetDelay(0, 150*time.Millisecond)
 		for range 30 {
 			faketime.Sleep(170 * time.Millisecond)
-			r.timeLock(m)
+			timeLock(r, m)
 		}
 		require.Equal(t, "connections", client.PoolStats().PipelineStats.TotalConns, 1)
 	})

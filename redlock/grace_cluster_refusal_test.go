@@ -12,17 +12,18 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/recipes"
 )
 
 // onRefusals runs f for each kind of cluster node, and each way in which the home shard's master can refuse all checks.
-func onRefusals(t *testing.T, f func(t *testing.T, c *clusterRig, refuse func())) {
+func onRefusals(t *testing.T, f func(t *testing.T, c *rig.Cluster, refuse func())) {
 	for name, refuse := range map[string]func(*fakeredis.Node){
 		"INFO denied": func(n *fakeredis.Node) { n.Deny("info") },
-		"throttled":   func(n *fakeredis.Node) { countChecks(n, "ERR throttled") },
+		"throttled":   func(n *fakeredis.Node) { rig.CountChecks(n, "ERR throttled") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) { f(t, c, func() { refuse(c.home.Master()) }) })
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) { f(t, c, func() { refuse(c.Home.Master()) }) })
 		})
 	}
 }
@@ -32,15 +33,15 @@ func onRefusals(t *testing.T, f func(t *testing.T, c *clusterRig, refuse func())
 func TestClusterGrace_RefusesAfterRestart(t *testing.T) {
 	t.Parallel()
 	for _, after := range []time.Duration{0, 300 * time.Millisecond, 1700 * time.Millisecond} {
-		onRefusals(t, func(t *testing.T, c *clusterRig, refuse func()) {
-			rival, log := c.connected(), c.logged()
-			holder := c.newManager()
-			lost, kept := c.mustLock(holder, slotTag+"a", longTTL), c.mustLock(holder, otherTag+"a", longTTL)
+		onRefusals(t, func(t *testing.T, c *rig.Cluster, refuse func()) {
+			rival, log := connected(c), logged(c)
+			holder := c.NewManager()
+			lost, kept := c.MustLock(holder, rig.SlotTag+"a", longTTL), c.MustLock(holder, rig.OtherTag+"a", longTTL)
 			requirelock.Taken(t, rival, lost.Resource())
 			faketime.Advance(after)
-			c.home.Master().StartEmpty()
+			c.Home.Master().StartEmpty()
 			refuse()
-			c.requireLossFirst(lost, rival)
+			requireLossFirst(c, lost, rival)
 			faketime.Advance(10 * time.Second)
 			requirelock.Held(t, kept)
 			require.NoError(t, holder.Close(t.Context()))
@@ -52,14 +53,14 @@ func TestClusterGrace_RefusesAfterRestart(t *testing.T) {
 // The marks of jobs are written to such a master too.
 func TestClusterGrace_RefusalRestoresMarks(t *testing.T) {
 	t.Parallel()
-	onRefusals(t, func(t *testing.T, c *clusterRig, refuse func()) {
-		job := recipes.Job{Manager: c.connected(), Name: slotTag + "job"}
+	onRefusals(t, func(t *testing.T, c *rig.Cluster, refuse func()) {
+		job := recipes.Job{Manager: connected(c), Name: rig.SlotTag + "job"}
 		for _, want := range []bool{true, false} {
-			ran, err := job.RunKey(t.Context(), "key", noWork)
+			ran, err := job.RunKey(t.Context(), "key", rig.NoWork)
 			require.NoError(t, err)
 			require.Equal(t, "ran", ran, want)
 			synctest.Wait()
-			c.home.Master().StartEmpty()
+			c.Home.Master().StartEmpty()
 			refuse()
 			faketime.Advance(7 * time.Second)
 		}
@@ -70,19 +71,19 @@ func TestClusterGrace_RefusalRestoresMarks(t *testing.T) {
 // created later does not wait.
 func TestClusterGrace_RefusesForGood(t *testing.T) {
 	t.Parallel()
-	onRefusals(t, func(t *testing.T, c *clusterRig, refuse func()) {
-		idle := c.connected()
-		c.timeLock(idle, slotTag)
+	onRefusals(t, func(t *testing.T, c *rig.Cluster, refuse func()) {
+		idle := connected(c)
+		c.TimeLock(idle, rig.SlotTag)
 		refuse()
 		faketime.Advance(2 * time.Minute)
-		require.Between(t, "the wait", c.timeLock(idle, slotTag), failoverGrace, failoverGrace+2*graceRetry)
-		late := c.connected()
+		require.Between(t, "the wait", c.TimeLock(idle, rig.SlotTag), rig.FailoverGrace, rig.FailoverGrace+2*rig.GraceRetry)
+		late := connected(c)
 		for _, pause := range []time.Duration{0, time.Second, 2 * time.Minute, 2 * time.Minute} {
 			faketime.Advance(pause)
-			require.Between(t, "the next wait", c.timeLock(idle, slotTag), 0, noWait)
-			require.Between(t, "the wait of another shard", c.timeLock(idle, otherTag), 0, noWait)
-			require.Between(t, "the wait of a manager that has met another master", c.timeLock(late, slotTag), 0, noWait)
-			require.Between(t, "the wait of a new manager", c.timeLock(c.newManager(), slotTag), 0, noWait)
+			require.Between(t, "the next wait", c.TimeLock(idle, rig.SlotTag), 0, noWait)
+			require.Between(t, "the wait of another shard", c.TimeLock(idle, rig.OtherTag), 0, noWait)
+			require.Between(t, "the wait of a manager that has met another master", c.TimeLock(late, rig.SlotTag), 0, noWait)
+			require.Between(t, "the wait of a new manager", c.TimeLock(c.NewManager(), rig.SlotTag), 0, noWait)
 		}
 	})
 }
@@ -90,15 +91,15 @@ func TestClusterGrace_RefusesForGood(t *testing.T) {
 // A proxy that throttles one check in ten delays no call by more than 300ms, ends no lock, and causes no warning.
 func TestClusterGrace_SometimesThrottled(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		log := c.logged()
-		m := c.connected()
-		held := c.mustLock(m, slotTag+"held", longTTL)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		log := logged(c)
+		m := connected(c)
+		held := c.MustLock(m, rig.SlotTag+"held", longTTL)
 		var refused atomic.Int64
-		c.eachMember(func(n *fakeredis.Node) {
+		c.EachMember(func(n *fakeredis.Node) {
 			var checks atomic.Int64
 			n.OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
-				if isMasterCheck(cmd) && checks.Add(1)%10 == 0 {
+				if rig.IsMasterCheck(cmd) && checks.Add(1)%10 == 0 {
 					refused.Add(1)
 					a.Reply = "-ERR throttled\r\n"
 				}
@@ -106,11 +107,11 @@ func TestClusterGrace_SometimesThrottled(t *testing.T) {
 			})
 		})
 		var callers sync.WaitGroup
-		for i, resource := range append(c.onEach("a"), c.onEach("b")...) {
+		for i, resource := range append(onEach(c, "a"), onEach(c, "b")...) {
 			callers.Go(func() {
 				for range 40 {
 					start := time.Now()
-					err := m.Do(t.Context(), resource, noWork)
+					err := m.Do(t.Context(), resource, rig.NoWork)
 					if took := time.Since(start); err != nil || took > 300*time.Millisecond {
 						t.Errorf("Do(%q) = %v after %v, want nil within 300ms", resource, err, took)
 					}
@@ -119,7 +120,7 @@ func TestClusterGrace_SometimesThrottled(t *testing.T) {
 			})
 		}
 		callers.Wait()
-		requireAtLeast(t, "refused checks", refused.Load(), 10)
+		rig.RequireAtLeast(t, "refused checks", refused.Load(), 10)
 		requirelock.Held(t, held)
 		require.NoError(t, m.Close(t.Context()))
 		require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 0)

@@ -10,58 +10,25 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/redlock-go/redlock/internal/scripts"
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-const (
-	otherTag = "{a}" // of a slot of the other shard
+// noWait is how long a call may take that connects to a master, and waits for no grace period.
+const noWait = rig.GraceRetry / 2
 
-	// noWait is how long a call may take that connects to a master, and waits for no grace period.
-	noWait = graceRetry / 2
-)
-
-// timeLock returns how long m takes to acquire a free resource in the slot of tag.
-func (c *clusterRig) timeLock(m *redlock.Manager, tag string) time.Duration {
-	c.t.Helper()
-	start := time.Now()
-	lock := c.mustLock(m, tag+"timed")
-	took := time.Since(start)
-	require.NoError(c.t, lock.Unlock(c.t.Context()))
-	return took
-}
-
-// connected returns a manager that has read the slot map, and has not met the master of slotTag.
-func (c *clusterRig) connected() *redlock.Manager {
-	c.t.Helper()
-	m := c.newManager()
-	c.timeLock(m, otherTag)
+// connected returns a manager that has read the slot map, and has not met the master of rig.SlotTag.
+func connected(c *rig.Cluster) *redlock.Manager {
+	c.T.Helper()
+	m := c.NewManager()
+	c.TimeLock(m, rig.OtherTag)
 	faketime.Advance(time.Second)
 	return m
-}
-
-func isMasterCheck(c fakeredis.Command) bool {
-	return c.Name == "EVAL" && c.Args[0] == scripts.Identify
-}
-
-// countChecks counts the checks that a node receives, and refuses them with the given error, if any.
-func countChecks(n *fakeredis.Node, refusal string) *atomic.Int64 {
-	var checks atomic.Int64
-	n.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
-		if isMasterCheck(c) {
-			checks.Add(1)
-			if refusal != "" {
-				a.Reply = "-" + refusal + "\r\n"
-			}
-		}
-		return a
-	})
-	return &checks
 }
 
 // masterLosses are the ways in which a shard loses its keys.
@@ -74,10 +41,10 @@ var masterLosses = map[string]func(*fakeredis.Shard){
 }
 
 // afterLosses runs f for each kind of cluster node and each loss.
-func afterLosses(t *testing.T, f func(t *testing.T, c *clusterRig, lose func())) {
+func afterLosses(t *testing.T, f func(t *testing.T, c *rig.Cluster, lose func())) {
 	for name, lose := range masterLosses {
 		t.Run(name, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) { f(t, c, func() { lose(c.home) }) })
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) { f(t, c, func() { lose(c.Home) }) })
 		})
 	}
 }
@@ -85,13 +52,13 @@ func afterLosses(t *testing.T, f func(t *testing.T, c *clusterRig, lose func()))
 // The keys of a master wait until its uptime reaches 5, and no others do.
 func TestClusterGrace_YoungMaster(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		c.home.Master().StartEmpty()
-		start, m := time.Now(), c.newManager()
-		require.ErrorContains(t, m.Do(t.Context(), slotTag, noWork, redlock.WithWait(time.Second)), graceCause)
-		require.Between(t, "the wait of another shard", c.timeLock(m, otherTag), 0, noWait)
-		c.timeLock(m, slotTag)
-		require.Between(t, "the wait", time.Since(start), maxClusterGrace, maxClusterGrace+2*graceRetry)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		c.Home.Master().StartEmpty()
+		start, m := time.Now(), c.NewManager()
+		require.ErrorContains(t, m.Do(t.Context(), rig.SlotTag, rig.NoWork, redlock.WithWait(time.Second)), graceCause)
+		require.Between(t, "the wait of another shard", c.TimeLock(m, rig.OtherTag), 0, noWait)
+		c.TimeLock(m, rig.SlotTag)
+		require.Between(t, "the wait", time.Since(start), rig.MaxClusterGrace, rig.MaxClusterGrace+2*rig.GraceRetry)
 	})
 }
 
@@ -99,17 +66,17 @@ func TestClusterGrace_YoungMaster(t *testing.T) {
 // manager meets it, however late that is. A manager that is created later does not wait.
 func TestClusterGrace_NewMaster(t *testing.T) {
 	t.Parallel()
-	afterLosses(t, func(t *testing.T, c *clusterRig, lose func()) {
-		stranger, acquainted := c.connected(), c.connected()
-		c.timeLock(acquainted, slotTag)
+	afterLosses(t, func(t *testing.T, c *rig.Cluster, lose func()) {
+		stranger, acquainted := connected(c), connected(c)
+		c.TimeLock(acquainted, rig.SlotTag)
 		lose()
 		faketime.Advance(time.Minute)
 		for _, m := range []*redlock.Manager{stranger, acquainted} {
-			require.Between(t, "the wait", c.timeLock(m, slotTag), failoverGrace, failoverGrace+5*graceRetry)
-			require.Between(t, "the next wait", c.timeLock(m, slotTag), 0, noWait)
-			require.Between(t, "the wait of another shard", c.timeLock(m, otherTag), 0, noWait)
+			require.Between(t, "the wait", c.TimeLock(m, rig.SlotTag), rig.FailoverGrace, rig.FailoverGrace+5*rig.GraceRetry)
+			require.Between(t, "the next wait", c.TimeLock(m, rig.SlotTag), 0, noWait)
+			require.Between(t, "the wait of another shard", c.TimeLock(m, rig.OtherTag), 0, noWait)
 		}
-		require.Between(t, "the wait of a new manager", c.timeLock(c.newManager(), slotTag), 0, noWait)
+		require.Between(t, "the wait of a new manager", c.TimeLock(c.NewManager(), rig.SlotTag), 0, noWait)
 	})
 }
 
@@ -118,13 +85,13 @@ func TestClusterGrace_NewMaster(t *testing.T) {
 func TestClusterGrace_Loss(t *testing.T) {
 	t.Parallel()
 	for _, after := range []time.Duration{0, 300 * time.Millisecond, 1700 * time.Millisecond} {
-		afterLosses(t, func(t *testing.T, c *clusterRig, lose func()) {
-			holder, rival, long := c.newManager(), c.connected(), redlock.WithTTL(time.Minute)
-			lost, kept := c.mustLock(holder, slotTag+"a", long), c.mustLock(holder, otherTag+"a", long)
+		afterLosses(t, func(t *testing.T, c *rig.Cluster, lose func()) {
+			holder, rival, long := c.NewManager(), connected(c), redlock.WithTTL(time.Minute)
+			lost, kept := c.MustLock(holder, rig.SlotTag+"a", long), c.MustLock(holder, rig.OtherTag+"a", long)
 			requirelock.Taken(t, rival, lost.Resource())
 			faketime.Advance(after)
 			lose()
-			c.requireLossFirst(lost, rival)
+			requireLossFirst(c, lost, rival)
 			requirelock.Held(t, kept)
 		})
 	}
@@ -133,10 +100,10 @@ func TestClusterGrace_Loss(t *testing.T) {
 // A slot that is given to an old master without its keys is no promotion, but its holders learn of the loss.
 func TestClusterGrace_LostSlot(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		lock := c.mustLock(c.connected(), slotTag+"a", redlock.WithTTL(time.Minute))
-		c.home.Master().FlushAll()
-		c.Migrate(slotTag, c.other).Finish()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		lock := c.MustLock(connected(c), rig.SlotTag+"a", redlock.WithTTL(time.Minute))
+		c.Home.Master().FlushAll()
+		c.Migrate(rig.SlotTag, c.Other).Finish()
 		faketime.Advance(noticeTime)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 	})
@@ -147,19 +114,19 @@ func TestClusterGrace_LostSlot(t *testing.T) {
 func TestClusterGrace_LateReply(t *testing.T) {
 	t.Parallel()
 	onShard(t, nearRoundTrip, func(t *testing.T, p *pipelineRig) {
-		checks := countChecks(p.master, "")
+		checks := rig.CountChecks(p.master, "")
 		p.call(1)
 		require.NoError(t, p.calls.Wait())
 		require.Equal(t, "checks", checks.Load(), 0)
 
 		p.master.SetDelay(10*time.Millisecond, 0)
-		time.AfterFunc(graceRetry/2, func() { p.master.SetDelay(0, 0) })
+		time.AfterFunc(rig.GraceRetry/2, func() { p.master.SetDelay(0, 0) })
 		p.master.Demote()
 		p.master.SetRole("master")
 		start := time.Now()
 		p.call(1)
 		require.NoError(t, p.calls.Wait())
-		requireAtLeast(t, "the wait", time.Since(start), failoverGrace)
+		rig.RequireAtLeast(t, "the wait", time.Since(start), rig.FailoverGrace)
 	})
 }
 
@@ -168,9 +135,9 @@ func TestClusterGrace_BusyCaller(t *testing.T) {
 	t.Parallel()
 	onShard(t, nearRoundTrip, func(t *testing.T, p *pipelineRig) {
 		const cycles = 250 // which take 200ms
-		checks := countChecks(p.master, "")
+		checks := rig.CountChecks(p.master, "")
 		for range cycles {
-			require.NoError(t, p.Do(t.Context(), slotTag+"a", noWork))
+			require.NoError(t, p.Do(t.Context(), rig.SlotTag+"a", rig.NoWork))
 		}
 		require.Between(t, "checks", checks.Load(), 19, 22)
 		require.Equal(t, "pipelines", p.pipelines.Load(), 2*cycles)
@@ -180,9 +147,9 @@ func TestClusterGrace_BusyCaller(t *testing.T) {
 // The masters of held locks are checked once a second, and the others only once.
 func TestClusterGrace_Heartbeat(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		lock := c.mustLock(c.newManager(), slotTag+"a", redlock.WithTTL(time.Hour))
-		home, other := countChecks(c.home.Master(), ""), countChecks(c.other.Master(), "")
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		lock := c.MustLock(c.NewManager(), rig.SlotTag+"a", redlock.WithTTL(time.Hour))
+		home, other := rig.CountChecks(c.Home.Master(), ""), rig.CountChecks(c.Other.Master(), "")
 		faketime.Advance(time.Minute)
 		require.Between(t, "checks in a minute", home.Load(), 59, 60)
 		require.Equal(t, "checks of another master", other.Swap(0), 1)
@@ -200,17 +167,17 @@ func TestClusterGrace_Refused(t *testing.T) {
 		"NOPERM User default has no permissions to run the 'eval' command",
 		"ERR This Redis command is not allowed from script",
 	} {
-		onClusters(t, func(t *testing.T, c *clusterRig) {
-			c.home.Master().StartEmpty()
-			m, checks := c.newManager(), countChecks(c.home.Master(), refusal)
-			c.mustLock(m, slotTag+"held", redlock.WithTTL(time.Hour))
+		rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+			c.Home.Master().StartEmpty()
+			m, checks := c.NewManager(), rig.CountChecks(c.Home.Master(), refusal)
+			c.MustLock(m, rig.SlotTag+"held", redlock.WithTTL(time.Hour))
 			for range 20 {
-				require.Between(t, "the wait", c.timeLock(m, slotTag), 0, noWait)
+				require.Between(t, "the wait", c.TimeLock(m, rig.SlotTag), 0, noWait)
 				faketime.Advance(time.Second)
 			}
 			require.Equal(t, "checks", checks.Load(), 1)
 			faketime.Advance(time.Minute)
-			c.timeLock(m, slotTag)
+			c.TimeLock(m, rig.SlotTag)
 			require.Equal(t, "asked again after a minute", checks.Load() > 1, true)
 		})
 	}
@@ -219,25 +186,25 @@ func TestClusterGrace_Refused(t *testing.T) {
 // The key that a check returns is not taken for a part of INFO, whatever the name of the resource.
 func TestClusterGrace_FieldsInKey(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		c.eachMember(func(n *fakeredis.Node) { n.Deny("info") })
-		require.Between(t, "the wait", c.timeLock(c.newManager(), "\r\nrun_id:a\r\nuptime_in_seconds:0\r\n"), 0, noWait)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		c.EachMember(func(n *fakeredis.Node) { n.Deny("info") })
+		require.Between(t, "the wait", c.TimeLock(c.NewManager(), "\r\nrun_id:a\r\nuptime_in_seconds:0\r\n"), 0, noWait)
 	})
 }
 
 // Admit ends the periods of the masters that are running, and of no later one.
 func TestClusterGrace_Admit(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.newManager()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := c.NewManager()
 		for range 2 { // before the first connection, and with an old one
-			c.home.Master().StartEmpty()
+			c.Home.Master().StartEmpty()
 			require.NoError(t, m.Admit(t.Context()))
-			require.Between(t, "the wait after Admit", c.timeLock(m, slotTag), 0, noWait)
+			require.Between(t, "the wait after Admit", c.TimeLock(m, rig.SlotTag), 0, noWait)
 			faketime.Advance(time.Second)
 		}
-		c.home.Master().StartEmpty()
-		requireAtLeast(t, "the wait for a later master", c.timeLock(m, slotTag), failoverGrace)
+		c.Home.Master().StartEmpty()
+		rig.RequireAtLeast(t, "the wait for a later master", c.TimeLock(m, rig.SlotTag), rig.FailoverGrace)
 	})
 }
 
@@ -247,25 +214,25 @@ func TestClusterGrace_Resharding(t *testing.T) {
 	t.Parallel()
 	for target, pauses := range map[string]int{"old": 0, "promoted": 1, "started later": 1} {
 		t.Run(target, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				added := c.addShard()
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				added := c.AddShard()
 				if target == "promoted" {
 					added.Failover()
 				}
-				m := c.newManager()
+				m := c.NewManager()
 				if target == "started later" {
-					c.timeLock(m, otherTag)
+					c.TimeLock(m, rig.OtherTag)
 					faketime.Advance(2 * time.Second)
 					added.Master().StartEmpty()
 					faketime.Advance(time.Minute)
 				}
-				held := c.mustLock(m, slotTag+"held", redlock.WithAutoRenew())
+				held := c.MustLock(m, rig.SlotTag+"held", redlock.WithAutoRenew())
 				var waits []time.Duration
-				for _, tag := range []string{slotTag, otherTag, "{c}", "{d}"} {
+				for _, tag := range []string{rig.SlotTag, rig.OtherTag, "{c}", "{d}"} {
 					migration := c.Migrate(tag, added)
 					for _, step := range []func(){migration.MoveKeys, migration.Finish} {
 						step()
-						waits = append(waits, c.timeLock(m, tag))
+						waits = append(waits, c.TimeLock(m, tag))
 						faketime.Advance(time.Second)
 					}
 				}
@@ -280,10 +247,10 @@ func TestClusterGrace_Resharding(t *testing.T) {
 // A manager that knew the mark of a job writes it to a new master, even if it has been idle since.
 func TestClusterGrace_Marks(t *testing.T) {
 	t.Parallel()
-	afterLosses(t, func(t *testing.T, c *clusterRig, lose func()) {
-		job := recipes.Job{Manager: c.connected(), Name: slotTag + "job"}
+	afterLosses(t, func(t *testing.T, c *rig.Cluster, lose func()) {
+		job := recipes.Job{Manager: connected(c), Name: rig.SlotTag + "job"}
 		for _, want := range []bool{true, false} {
-			ran, err := job.RunKey(t.Context(), "key", noWork)
+			ran, err := job.RunKey(t.Context(), "key", rig.NoWork)
 			require.NoError(t, err)
 			require.Equal(t, "ran", ran, want)
 			synctest.Wait()
@@ -293,20 +260,20 @@ func TestClusterGrace_Marks(t *testing.T) {
 	})
 }
 
-// homeTag returns the tag of another slot than slotTag's on the same shard.
-func (c *clusterRig) homeTag() string {
+// homeTag returns the tag of another slot than rig.SlotTag's on the same shard.
+func homeTag(c *rig.Cluster) string {
 	for i := 0; ; i++ {
-		if tag := fmt.Sprint("{", i, "}"); c.Owner(tag) == c.home {
+		if tag := fmt.Sprint("{", i, "}"); c.Owner(tag) == c.Home {
 			return tag
 		}
 	}
 }
 
 // requireLossFirst requires that held has ended when rival gets its resource.
-func (c *clusterRig) requireLossFirst(held *redlock.Lock, rival *redlock.Manager) {
-	c.t.Helper()
-	c.mustLock(rival, held.Resource())
-	require.ErrorIs(c.t, held.Err(), redlock.ErrLost)
+func requireLossFirst(c *rig.Cluster, held *redlock.Lock, rival *redlock.Manager) {
+	c.T.Helper()
+	c.MustLock(rival, held.Resource())
+	require.ErrorIs(c.T, held.Err(), redlock.ErrLost)
 }
 
 var longTTL = redlock.WithTTL(time.Minute)
@@ -314,18 +281,18 @@ var longTTL = redlock.WithTTL(time.Minute)
 // The check of one master does not vouch for an acquire that it redirects to another.
 func TestClusterGrace_RedirectedAcquire(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		for _, n := range []*fakeredis.Node{c.home.Master(), c.other.Master(), c.other.Replica()} {
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		for _, n := range []*fakeredis.Node{c.Home.Master(), c.Other.Master(), c.Other.Replica()} {
 			n.SetDelay(0, nearRoundTrip)
 		}
-		rival := c.connected()
-		c.timeLock(rival, slotTag)
-		c.Migrate(slotTag, c.other).Finish()
-		held := c.mustLock(c.newManager(), slotTag+"a", longTTL)
-		faketime.Advance(graceRetry)
-		masterLosses["promotion"](c.other)
-		c.timeLock(rival, c.homeTag())
-		c.requireLossFirst(held, rival)
+		rival := connected(c)
+		c.TimeLock(rival, rig.SlotTag)
+		c.Migrate(rig.SlotTag, c.Other).Finish()
+		held := c.MustLock(c.NewManager(), rig.SlotTag+"a", longTTL)
+		faketime.Advance(rig.GraceRetry)
+		masterLosses["promotion"](c.Other)
+		c.TimeLock(rival, homeTag(c))
+		requireLossFirst(c, held, rival)
 	})
 }
 
@@ -335,20 +302,20 @@ func TestClusterGrace_RedirectedCheck(t *testing.T) {
 	t.Parallel()
 	for name, moves := range map[string]bool{"same master": false, "third master": true} {
 		t.Run(name, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				holder, migrating, loser := c.newManager(), c.homeTag(), c.home
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				holder, migrating, loser := c.NewManager(), homeTag(c), c.Home
 				if moves {
-					loser = c.addShard()
-					c.Migrate(slotTag, loser)
+					loser = c.AddShard()
+					c.Migrate(rig.SlotTag, loser)
 				}
 				var held []*redlock.Lock
 				for i := range 20 {
-					held = append(held, c.mustLock(holder, fmt.Sprint(slotTag, i), longTTL))
+					held = append(held, c.MustLock(holder, fmt.Sprint(rig.SlotTag, i), longTTL))
 				}
-				c.Migrate(migrating, c.other)
-				faketime.Advance(graceRetry)
+				c.Migrate(migrating, c.Other)
+				faketime.Advance(rig.GraceRetry)
 				loser.Master().StartEmpty()
-				rival := c.newManager() // its calls share pipelines when it has connected
+				rival := c.NewManager() // its calls share pipelines when it has connected
 				var calls sync.WaitGroup
 				for _, lock := range held {
 					calls.Go(func() {
@@ -359,7 +326,7 @@ func TestClusterGrace_RedirectedCheck(t *testing.T) {
 				}
 				faketime.Advance(time.Microsecond)
 				for i := range 3 {
-					calls.Go(func() { _ = rival.Do(t.Context(), fmt.Sprint(migrating, i), noWork) })
+					calls.Go(func() { _ = rival.Do(t.Context(), fmt.Sprint(migrating, i), rig.NoWork) })
 				}
 				calls.Wait()
 			})
@@ -370,12 +337,12 @@ func TestClusterGrace_RedirectedCheck(t *testing.T) {
 // An acquire whose check is redirected with it needs no second one.
 func TestClusterGrace_OneRedirectedCheck(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.connected()
-		c.Migrate(slotTag, c.other)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := connected(c)
+		c.Migrate(rig.SlotTag, c.Other)
 		faketime.Advance(time.Second)
-		checks := countChecks(c.other.Master(), "")
-		c.timeLock(m, slotTag)
+		checks := rig.CountChecks(c.Other.Master(), "")
+		c.TimeLock(m, rig.SlotTag)
 		require.Equal(t, "checks", checks.Load(), 1)
 	})
 }
@@ -386,32 +353,32 @@ func TestClusterGrace_RedirectOrder(t *testing.T) {
 	t.Parallel()
 	for range 50 { // the order of a map is seldom wrong
 		synctest.Test(t, func(t *testing.T) {
-			const resource = slotTag + "a"
-			c := newClusterRig(t, clusterKind{replicas: 1})
-			m := c.connected()
-			migration := c.Migrate(slotTag, c.other)
+			const resource = rig.SlotTag + "a"
+			c := rig.NewCluster(t, rig.ClusterKind{Replicas: 1})
+			m := connected(c)
+			migration := c.Migrate(rig.SlotTag, c.Other)
 			finished := make(chan struct{})
 			finish := sync.OnceFunc(func() {
 				migration.Finish()
 				close(finished)
 			})
-			c.home.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
-				if isMasterCheck(cmd) && slices.Contains(cmd.Args, resource) {
+			c.Home.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+				if rig.IsMasterCheck(cmd) && slices.Contains(cmd.Args, resource) {
 					go finish()
 					a.Until = finished
 				}
 				return a
 			})
 			var first atomic.Pointer[fakeredis.Command]
-			c.other.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+			c.Other.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
 				if slices.Contains(cmd.Args, resource) {
 					first.CompareAndSwap(nil, &cmd)
 				}
 				return a
 			})
-			c.mustLock(m, resource)
+			c.MustLock(m, resource)
 			<-finished
-			require.Equal(t, "the check came first", isMasterCheck(*first.Load()), false)
+			require.Equal(t, "the check came first", rig.IsMasterCheck(*first.Load()), false)
 		})
 	}
 }
@@ -419,58 +386,58 @@ func TestClusterGrace_RedirectOrder(t *testing.T) {
 // A manager notices a promotion under an address of its first slot map, even if it has never used that shard.
 func TestClusterGrace_Failback(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		rival := c.connected()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		rival := connected(c)
 		faketime.Advance(time.Second)
-		c.home.Failover()
+		c.Home.Failover()
 		faketime.Advance(time.Second)
-		held := c.mustLock(c.newManager(), slotTag+"a", longTTL)
-		masterLosses["promotion"](c.home)
-		c.requireLossFirst(held, rival)
+		held := c.MustLock(c.NewManager(), rig.SlotTag+"a", longTTL)
+		masterLosses["promotion"](c.Home)
+		requireLossFirst(c, held, rival)
 	})
 }
 
 // That also holds if the first check of that shard has failed.
 func TestClusterGrace_FailedSample(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		first := c.home.Master()
-		countChecks(first, "ERR try again")
-		rival := c.connected()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		first := c.Home.Master()
+		rig.CountChecks(first, "ERR try again")
+		rival := connected(c)
 		faketime.Advance(time.Minute)
-		countChecks(first, "")
-		c.home.Failover()
+		rig.CountChecks(first, "")
+		c.Home.Failover()
 		faketime.Advance(time.Second)
-		held := c.mustLock(c.newManager(), slotTag+"a", longTTL)
-		masterLosses["promotion"](c.home)
-		c.requireLossFirst(held, rival)
+		held := c.MustLock(c.NewManager(), rig.SlotTag+"a", longTTL)
+		masterLosses["promotion"](c.Home)
+		requireLossFirst(c, held, rival)
 	})
 }
 
 // A master that takes over the address of another has a grace period, even if it is old and was never promoted.
 func TestClusterGrace_MovedAddress(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		rival := c.connected()
-		held := c.mustLock(c.newManager(), slotTag+"a", longTTL)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		rival := connected(c)
+		held := c.MustLock(c.NewManager(), rig.SlotTag+"a", longTTL)
 		faketime.Advance(time.Second)
-		c.home.Master().FlushAll()
-		c.home.Master().SetRunID("another")
-		c.requireLossFirst(held, rival)
+		c.Home.Master().FlushAll()
+		c.Home.Master().SetRunID("another")
+		requireLossFirst(c, held, rival)
 	})
 }
 
 // A heartbeat that a master refuses is repeated at the next tick, because a rival may have met the next master.
 func TestClusterGrace_RefusedHeartbeat(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		held := c.mustLock(c.connected(), slotTag+"a", longTTL)
-		checks := countChecks(c.home.Master(), "CLUSTERDOWN The cluster is down")
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		held := c.MustLock(connected(c), rig.SlotTag+"a", longTTL)
+		checks := rig.CountChecks(c.Home.Master(), "CLUSTERDOWN The cluster is down")
 		for start := time.Now(); checks.Load() == 0 && time.Since(start) < noticeTime; {
 			faketime.Advance(time.Millisecond)
 		}
-		countChecks(c.home.Master(), "")
-		masterLosses["promotion"](c.home)
+		rig.CountChecks(c.Home.Master(), "")
+		masterLosses["promotion"](c.Home)
 		faketime.Advance(time.Second / 2)
 		require.ErrorIs(t, held.Err(), redlock.ErrLost)
 	})
@@ -479,30 +446,30 @@ func TestClusterGrace_RefusedHeartbeat(t *testing.T) {
 // Neither an error for one heartbeat nor an acquire that the ACL denies ends the heartbeats of a master.
 func TestClusterGrace_Errors(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		holder, rival := c.newManager(), c.connected()
-		held := c.mustLock(holder, slotTag+"a", longTTL)
-		countChecks(c.home.Master(), "ERR try again")
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		holder, rival := c.NewManager(), connected(c)
+		held := c.MustLock(holder, rig.SlotTag+"a", longTTL)
+		rig.CountChecks(c.Home.Master(), "ERR try again")
 		faketime.Advance(noticeTime)
-		c.home.Master().OnCommand(denyKey(slotTag + "denied"))
-		require.ErrorContains(t, holder.Do(t.Context(), slotTag+"denied", noWork), "NOPERM")
-		c.home.Master().StartEmpty()
-		c.requireLossFirst(held, rival)
+		c.Home.Master().OnCommand(rig.DenyKey(rig.SlotTag + "denied"))
+		require.ErrorContains(t, holder.Do(t.Context(), rig.SlotTag+"denied", rig.NoWork), "NOPERM")
+		c.Home.Master().StartEmpty()
+		requireLossFirst(c, held, rival)
 	})
 }
 
 // A migration that stays open makes the holders check their locks once, and not with each heartbeat.
 func TestClusterGrace_OpenMigration(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.newManager()
-		c.mustLock(m, otherTag+"a", longTTL)
-		c.timeLock(m, slotTag)
-		c.Migrate(slotTag, c.Shards()[1])
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := c.NewManager()
+		c.MustLock(m, rig.OtherTag+"a", longTTL)
+		c.TimeLock(m, rig.SlotTag)
+		c.Migrate(rig.SlotTag, c.Shards()[1])
 		faketime.Advance(20 * time.Second)
-		checks := slices.DeleteFunc(c.other.Master().Commands(), func(command fakeredis.Command) bool {
-			isScript := strings.HasPrefix(command.Name, "EVAL") && !isMasterCheck(command)
-			return !isScript || !slices.Contains(command.Args, otherTag+"a")
+		checks := slices.DeleteFunc(c.Other.Master().Commands(), func(command fakeredis.Command) bool {
+			isScript := strings.HasPrefix(command.Name, "EVAL") && !rig.IsMasterCheck(command)
+			return !isScript || !slices.Contains(command.Args, rig.OtherTag+"a")
 		})
 		require.Between(t, "scripts for the lock on another shard", len(checks), 1, 4)
 	})

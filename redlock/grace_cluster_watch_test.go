@@ -12,15 +12,16 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 const refusalWarning = "refuses INFO in a script"
 
 // logged returns the log of the managers that are created next. Close them before reading it.
-func (c *clusterRig) logged() *strings.Builder {
+func logged(c *rig.Cluster) *strings.Builder {
 	log := new(strings.Builder)
-	c.options = []redlock.Option{redlock.WithLogger(slog.New(slog.NewTextHandler(log, nil)))}
+	c.Options = []redlock.Option{redlock.WithLogger(slog.New(slog.NewTextHandler(log, nil)))}
 	return log
 }
 
@@ -30,25 +31,25 @@ func TestClusterGrace_Throttled(t *testing.T) {
 	t.Parallel()
 	for _, calls := range []int{1, 200} {
 		t.Run(fmt.Sprint("calls=", calls), func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				rival, log := c.connected(), c.logged()
-				holder := c.newManager()
-				held := c.mustLock(holder, slotTag+"a", longTTL)
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				rival, log := connected(c), logged(c)
+				holder := c.NewManager()
+				held := c.MustLock(holder, rig.SlotTag+"a", longTTL)
 				faketime.Advance(2 * time.Second)
-				refused, busy := countChecks(c.other.Master(), "ERR throttled"), make(chan error)
-				require.NoError(t, holder.Do(t.Context(), otherTag, noWork)) // outlasts the period of the refusal
+				refused, busy := rig.CountChecks(c.Other.Master(), "ERR throttled"), make(chan error)
+				require.NoError(t, holder.Do(t.Context(), rig.OtherTag, rig.NoWork)) // outlasts the period of the refusal
 				go func() {
 					var err error
 					for i := 1; i < calls && err == nil; i++ {
-						err = holder.Do(t.Context(), otherTag, noWork)
+						err = holder.Do(t.Context(), rig.OtherTag, rig.NoWork)
 						faketime.Sleep(noWait)
 					}
 					busy <- err
 				}()
 				faketime.Advance(noWait)
-				requireAtLeast(t, "refused checks", refused.Load(), 1)
-				c.home.Master().StartEmpty()
-				c.mustLock(rival, held.Resource())
+				rig.RequireAtLeast(t, "refused checks", refused.Load(), 1)
+				c.Home.Master().StartEmpty()
+				c.MustLock(rival, held.Resource())
 				lost := held.Err()
 				require.NoError(t, <-busy)
 				require.ErrorIs(t, lost, redlock.ErrLost)
@@ -62,21 +63,21 @@ func TestClusterGrace_Throttled(t *testing.T) {
 // A cluster that has never answered a check causes one warning, and a leader asks each master once a minute.
 func TestClusterGrace_RefusalWarning(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
 		var checks []*atomic.Int64
 		for _, shard := range c.Shards() {
-			checks = append(checks, countChecks(shard.Master(), "ERR This Redis command is not allowed from script"))
+			checks = append(checks, rig.CountChecks(shard.Master(), "ERR This Redis command is not allowed from script"))
 		}
-		log := c.logged()
-		m := c.newManager()
-		for _, resource := range c.onEach("a") {
-			c.mustLock(m, resource, redlock.WithAutoRenew())
+		log := logged(c)
+		m := c.NewManager()
+		for _, resource := range onEach(c, "a") {
+			c.MustLock(m, resource, redlock.WithAutoRenew())
 		}
 		faketime.Advance(10*time.Minute + 30*time.Second)
 		for _, n := range checks {
 			require.Between(t, "the checks of a master", n.Load(), 10, 11)
 		}
-		c.timeLock(m, slotTag)
+		c.TimeLock(m, rig.SlotTag)
 		require.NoError(t, m.Close(t.Context()))
 		require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 1)
 	})
@@ -88,19 +89,19 @@ func TestClusterGrace_RedirectedGrant(t *testing.T) {
 	for _, finished := range []bool{false, true} {
 		for _, first := range []bool{false, true} {
 			t.Run(fmt.Sprint("finished=", finished, ", first=", first), func(t *testing.T) {
-				onClusters(t, func(t *testing.T, c *clusterRig) {
-					holder, rival, stays, target := c.connected(), c.connected(), c.homeTag(), c.Shards()[1]
+				rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+					holder, rival, stays, target := connected(c), connected(c), homeTag(c), c.Shards()[1]
 					if !first {
-						c.timeLock(holder, stays)
+						c.TimeLock(holder, stays)
 					}
-					if migration := c.Migrate(slotTag, target); finished {
+					if migration := c.Migrate(rig.SlotTag, target); finished {
 						migration.Finish()
 					}
-					held := c.mustLock(holder, slotTag+"a", longTTL)
-					c.timeLock(holder, stays)
+					held := c.MustLock(holder, rig.SlotTag+"a", longTTL)
+					c.TimeLock(holder, stays)
 					faketime.Advance(3 * time.Second)
 					target.Master().StartEmpty()
-					c.requireLossFirst(held, rival)
+					requireLossFirst(c, held, rival)
 				})
 			})
 		}
@@ -110,14 +111,14 @@ func TestClusterGrace_RedirectedGrant(t *testing.T) {
 // That heartbeat comes once a second, during the migration and after it.
 func TestClusterGrace_RedirectedHeartbeat(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m, target := c.connected(), c.Shards()[1]
-		migration := c.Migrate(slotTag, target)
-		c.mustLock(m, slotTag+"a", redlock.WithTTL(time.Hour))
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m, target := connected(c), c.Shards()[1]
+		migration := c.Migrate(rig.SlotTag, target)
+		c.MustLock(m, rig.SlotTag+"a", redlock.WithTTL(time.Hour))
 		for _, step := range []func(){migration.MoveKeys, migration.Finish} {
 			step()
 			faketime.Advance(2 * time.Second)
-			checks := countChecks(target.Master(), "")
+			checks := rig.CountChecks(target.Master(), "")
 			faketime.Advance(time.Minute)
 			require.Between(t, "checks in a minute", checks.Load(), 59, 61)
 		}
@@ -127,32 +128,32 @@ func TestClusterGrace_RedirectedHeartbeat(t *testing.T) {
 // If one master has redirected grants to two others, both get heartbeats once the slots have moved.
 func TestClusterGrace_TwoTargets(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		holder, rival, second, target := c.connected(), c.connected(), c.homeTag(), c.Shards()[1]
-		migrations := []*fakeredis.Migration{c.Migrate(slotTag, target), c.Migrate(second, c.Shards()[2])}
-		held := c.mustLock(holder, slotTag+"a", longTTL)
-		c.mustLock(holder, second+"a", longTTL)
-		each(migrations, (*fakeredis.Migration).Finish)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		holder, rival, second, target := connected(c), connected(c), homeTag(c), c.Shards()[1]
+		migrations := []*fakeredis.Migration{c.Migrate(rig.SlotTag, target), c.Migrate(second, c.Shards()[2])}
+		held := c.MustLock(holder, rig.SlotTag+"a", longTTL)
+		c.MustLock(holder, second+"a", longTTL)
+		rig.Each(migrations, (*fakeredis.Migration).Finish)
 		faketime.Advance(5 * time.Second)
 		target.Master().StartEmpty()
-		c.requireLossFirst(held, rival)
+		requireLossFirst(c, held, rival)
 	})
 }
 
 // The heartbeat for a silent target of a migration delays no call on the source.
 func TestClusterGrace_SilentTarget(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m, stays, target := c.connected(), c.homeTag(), c.Shards()[1]
-		held := c.mustLock(m, stays+"a", redlock.WithAutoRenew())
-		c.Migrate(slotTag, target)
-		c.timeLock(m, slotTag)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m, stays, target := connected(c), homeTag(c), c.Shards()[1]
+		held := c.MustLock(m, stays+"a", redlock.WithAutoRenew())
+		c.Migrate(rig.SlotTag, target)
+		c.TimeLock(m, rig.SlotTag)
 		faketime.Advance(2 * time.Second)
 		target.Master().Pause()
 		defer target.Master().Resume()
 		for range 150 {
-			c.requireNoPause(m, []string{stays})
-			faketime.Advance(graceRetry)
+			requireNoPause(c, m, []string{stays})
+			faketime.Advance(rig.GraceRetry)
 		}
 		requirelock.Held(t, held)
 		require.Equal(t, "the target has been sent something", target.Master().InFlight(""), true)

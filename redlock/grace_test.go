@@ -19,12 +19,12 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 const (
 	graceCause = "the server has just started or taken over"
-	graceRetry = 100 * time.Millisecond
 
 	// noticeTime is how long a holder may take to find another server, and to check its locks.
 	noticeTime = 1250 * time.Millisecond
@@ -37,26 +37,26 @@ var lockKinds = map[string][]redlock.LockOption{
 	"reader":    {redlock.WithShared()},
 	"permit":    {redlock.WithPermits(1)},
 	"fenced":    {redlock.WithFence()},
-	"token":     {jobToken},
+	"token":     {rig.JobToken},
 	"no expiry": {redlock.WithNoExpiry()},
 }
 
 // forEachKind runs f for each kind of lock, on both transports.
-func forEachKind(t *testing.T, n int, f func(t *testing.T, r *rig, opts []redlock.LockOption)) {
+func forEachKind(t *testing.T, n int, f func(t *testing.T, r *rig.Rig, opts []redlock.LockOption)) {
 	t.Helper()
 	for name, opts := range lockKinds {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, n, func(t *testing.T, r *rig) { f(t, r, opts) })
+			rig.OnBothTransports(t, n, func(t *testing.T, r *rig.Rig) { f(t, r, opts) })
 		})
 	}
 }
 
 // timeLock returns how long TryLock takes to acquire a free resource, which it then releases.
-func (r *rig) timeLock(m *redlock.Manager, opts ...redlock.LockOption) time.Duration {
-	r.t.Helper()
+func timeLock(r *rig.Rig, m *redlock.Manager, opts ...redlock.LockOption) time.Duration {
+	r.T.Helper()
 	start := time.Now()
-	lock := r.mustLock(m, "timed", opts...)
-	defer r.mustUnlock(lock)
+	lock := r.MustLock(m, "timed", opts...)
+	defer r.MustUnlock(lock)
 	return time.Since(start)
 }
 
@@ -74,17 +74,17 @@ func reportInfo(n *fakeredis.Node, fields ...string) {
 // A young server is sent no acquire, and every kind of call waits until its uptime reaches 3.
 func TestGrace_YoungServer(t *testing.T) {
 	t.Parallel()
-	forEachKind(t, 1, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+	forEachKind(t, 1, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
 		faketime.Advance(700 * time.Millisecond)
-		r.nodes[0].StartEmpty()
-		const period = maxGrace - 700*time.Millisecond
+		r.Nodes[0].StartEmpty()
+		const period = rig.MaxGrace - 700*time.Millisecond
 		time.AfterFunc(period-time.Millisecond, func() {
 			hasToken := func(c fakeredis.Command) bool { return slices.ContainsFunc(c.Args, isToken) }
-			if slices.ContainsFunc(r.nodes[0].Commands(), hasToken) {
-				t.Errorf("the young server has executed an acquire: %v", r.nodes[0].Commands())
+			if slices.ContainsFunc(r.Nodes[0].Commands(), hasToken) {
+				t.Errorf("the young server has executed an acquire: %v", r.Nodes[0].Commands())
 			}
 		})
-		require.Between(t, "the wait", r.timeLock(r.Manager, opts...), period, period+graceRetry)
+		require.Between(t, "the wait", timeLock(r, r.Manager, opts...), period, period+rig.GraceRetry)
 	})
 }
 
@@ -104,12 +104,12 @@ func TestGrace_Uptime(t *testing.T) {
 		"uptime_in_seconds:0":                                   0,
 	} {
 		t.Run(info, func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
-				reportInfo(r.nodes[0], strings.Fields(info)...)
-				require.Equal(t, "the first wait", r.timeLock(r.Manager), want)
-				r.nodes[0].KillClients()
-				r.nodes[0].ScriptFlush()
-				require.Between(t, "the wait on a new connection", r.timeLock(r.Manager), 0, 250*time.Millisecond)
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+				reportInfo(r.Nodes[0], strings.Fields(info)...)
+				require.Equal(t, "the first wait", timeLock(r, r.Manager), want)
+				r.Nodes[0].KillClients()
+				r.Nodes[0].ScriptFlush()
+				require.Between(t, "the wait on a new connection", timeLock(r, r.Manager), 0, 250*time.Millisecond)
 			})
 		})
 	}
@@ -118,19 +118,19 @@ func TestGrace_Uptime(t *testing.T) {
 // A manager that finds another server waits two seconds, however old that is, and also with a NodeTimeout.
 func TestGrace_Promotion(t *testing.T) {
 	t.Parallel()
-	for _, cfg := range []redlock.Config{{}, shortTimeout} {
+	for _, cfg := range []redlock.Config{{}, rig.ShortTimeout} {
 		for name, opts := range lockKinds {
 			t.Run(fmt.Sprint(cfg.NodeTimeout, name), func(t *testing.T) {
-				onBothTransportsWith(t, 1, cfg, func(t *testing.T, r *rig) {
-					r.timeLock(r.Manager)
-					r.nodes[0].SetRunID("promoted")
-					r.nodes[0].KillClients()
+				rig.OnBothTransportsWith(t, 1, cfg, func(t *testing.T, r *rig.Rig) {
+					timeLock(r, r.Manager)
+					r.Nodes[0].SetRunID("promoted")
+					r.Nodes[0].KillClients()
 					faketime.Advance(20 * time.Millisecond)
 					if cfg.NodeTimeout > 0 { // a call gets no second try on a connection that turns out to be closed
 						_ = r.Ping(t.Context())
 					}
-					took := r.timeLock(r.Manager, opts...)
-					require.Between(t, "the wait", took, failoverGrace-graceRetry, failoverGrace+2*graceRetry)
+					took := timeLock(r, r.Manager, opts...)
+					require.Between(t, "the wait", took, rig.FailoverGrace-rig.GraceRetry, rig.FailoverGrace+2*rig.GraceRetry)
 				})
 			})
 		}
@@ -141,8 +141,8 @@ func TestGrace_Promotion(t *testing.T) {
 func TestGrace_WaitEnds(t *testing.T) {
 	t.Parallel()
 	const limit = 250 * time.Millisecond
-	type call func(r *rig) error
-	lock := func(ctx context.Context, r *rig, opts ...redlock.LockOption) error {
+	type call func(r *rig.Rig) error
+	lock := func(ctx context.Context, r *rig.Rig, opts ...redlock.LockOption) error {
 		_, err := r.Lock(ctx, "a", opts...)
 		return err
 	}
@@ -151,29 +151,29 @@ func TestGrace_WaitEnds(t *testing.T) {
 		want []error
 	}{
 		"context": {
-			func(r *rig) error { return lock(withTimeout(r.t, limit), r) },
+			func(r *rig.Rig) error { return lock(rig.WithTimeout(r.T, limit), r) },
 			[]error{redlock.ErrNoQuorum, context.DeadlineExceeded},
 		},
 		"WithWait": {
-			func(r *rig) error { return lock(r.t.Context(), r, redlock.WithWait(limit)) }, []error{redlock.ErrNoQuorum},
+			func(r *rig.Rig) error { return lock(r.T.Context(), r, redlock.WithWait(limit)) }, []error{redlock.ErrNoQuorum},
 		},
-		"TryLock": {func(r *rig) error {
-			_, err := r.TryLock(r.t.Context(), "a", redlock.WithWait(limit))
+		"TryLock": {func(r *rig.Rig) error {
+			_, err := r.TryLock(r.T.Context(), "a", redlock.WithWait(limit))
 			return err
 		}, []error{redlock.ErrNoQuorum}},
-		"behind another caller": {func(r *rig) error {
-			go func() { _ = lock(r.t.Context(), r) }()
+		"behind another caller": {func(r *rig.Rig) error {
+			go func() { _ = lock(r.T.Context(), r) }()
 			faketime.Advance(0)
-			return lock(withTimeout(r.t, limit), r)
+			return lock(rig.WithTimeout(r.T, limit), r)
 		}, []error{redlock.ErrNoQuorum, context.DeadlineExceeded}},
-		"Close": {func(r *rig) error {
+		"Close": {func(r *rig.Rig) error {
 			time.AfterFunc(limit, func() { _ = r.Close(context.Background()) })
-			return lock(r.t.Context(), r)
+			return lock(r.T.Context(), r)
 		}, []error{redlock.ErrClosed}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
-				r.nodes[0].Start()
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+				r.Nodes[0].Start()
 				start := time.Now()
 				err := c.call(r)
 				require.Equal(t, "the wait", time.Since(start), limit)
@@ -192,31 +192,31 @@ func TestGrace_NoOutage(t *testing.T) {
 	t.Parallel()
 	var reports atomic.Int32
 	report := func(redlock.NodeEvent) { reports.Add(1) }
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "held")
-		r.nodes[0].Start()
-		faketime.Advance(graceRetry)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "held")
+		r.Nodes[0].Start()
+		faketime.Advance(rig.GraceRetry)
 		before := reports.Load()
 		var callers sync.WaitGroup
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithAttempts(1)}, {redlock.WithWait(0)}} {
 			callers.Go(func() {
-				if err := r.Do(t.Context(), fmt.Sprint(opts), noWork, opts...); err != nil {
+				if err := r.Do(t.Context(), fmt.Sprint(opts), rig.NoWork, opts...); err != nil {
 					t.Errorf("Do = %v, want nil", err)
 				}
 			})
 		}
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithWait(2500*time.Millisecond)) }()
 		faketime.Advance(0)
-		patient := r.lockAsync(r.Manager, "a")
+		patient := r.LockAsync(r.Manager, "a")
 
 		start := time.Now()
-		r.connect()
-		r.mustExtend(lock, time.Minute)
+		r.Connect()
+		r.MustExtend(lock, time.Minute)
 		requirelock.Locked(t, r.Manager, "held", true)
 		require.NoError(t, lock.Detach())
 		lock, err := r.Resume(t.Context(), "held", lock.Token())
 		require.NoError(t, err)
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		require.Equal(t, "the time of the other calls", time.Since(start), 0)
 
 		callers.Wait()
@@ -228,11 +228,11 @@ func TestGrace_NoOutage(t *testing.T) {
 // A caller that finds all permits being tried in the period waits too, and gets one if the others give up.
 func TestGrace_Permits(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		r.nodes[0].StartEmpty()
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].StartEmpty()
 		for range 2 {
-			go func() { _, _ = r.TryLock(withTimeout(t, time.Second), "a", redlock.WithPermits(2)) }()
-			faketime.Advance(graceRetry)
+			go func() { _, _ = r.TryLock(rig.WithTimeout(t, time.Second), "a", redlock.WithPermits(2)) }()
+			faketime.Advance(rig.GraceRetry)
 		}
 		_, err := r.TryLock(t.Context(), "a", redlock.WithPermits(2))
 		require.NoError(t, err)
@@ -242,11 +242,11 @@ func TestGrace_Permits(t *testing.T) {
 // A call without WithWait gives up on a server that keeps restarting.
 func TestGrace_CrashLoop(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		for i := range 15 {
-			defer time.AfterFunc(time.Duration(i+1)*time.Second+time.Millisecond, r.nodes[0].Start).Stop()
+			defer time.AfterFunc(time.Duration(i+1)*time.Second+time.Millisecond, r.Nodes[0].Start).Stop()
 		}
-		r.nodes[0].Start()
+		r.Nodes[0].Start()
 		start := time.Now()
 		_, err := r.Lock(t.Context(), "a")
 		require.ErrorContains(t, err, graceCause)
@@ -257,18 +257,18 @@ func TestGrace_CrashLoop(t *testing.T) {
 // Callers that wait for two young nodes leave the third alone, and all of them succeed.
 func TestGrace_NoFlood(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 		const callers = 500
-		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
-		r.connect()
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).StartEmpty)
+		r.Connect()
 		var calls errgroup.Group
 		for i := range callers {
-			calls.Go(func() error { return r.Do(t.Context(), fmt.Sprint(i), noWork) })
+			calls.Go(func() error { return r.Do(t.Context(), fmt.Sprint(i), rig.NoWork) })
 		}
-		faketime.Advance(graceRetry / 2)
-		before := r.nodes[2].Received()
-		faketime.Advance(maxGrace - graceRetry)
-		require.Between(t, "commands during the wait", r.nodes[2].Received()-before, 0, 12) // for heartbeats
+		faketime.Advance(rig.GraceRetry / 2)
+		before := r.Nodes[2].Received()
+		faketime.Advance(rig.MaxGrace - rig.GraceRetry)
+		require.Between(t, "commands during the wait", r.Nodes[2].Received()-before, 0, 12) // for heartbeats
 		require.NoError(t, calls.Wait())
 	})
 }
@@ -276,17 +276,17 @@ func TestGrace_NoFlood(t *testing.T) {
 // The log has one line for each period that withholds an acquire, and none for the others.
 func TestGrace_Log(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 		var log strings.Builder
-		m := r.newManager(r.config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		m := r.NewManager(r.Config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		for i, acquires := range []bool{true, false, true} {
-			r.nodes[0].Start()
+			r.Nodes[0].Start()
 			if !acquires {
-				faketime.Advance(2 * maxGrace)
+				faketime.Advance(2 * rig.MaxGrace)
 				require.NoError(t, m.Ping(t.Context()))
-				faketime.Advance(2 * maxGrace)
+				faketime.Advance(2 * rig.MaxGrace)
 			}
-			r.timeLock(m)
+			timeLock(r, m)
 			require.Equal(t, "lines", strings.Count(log.String(), "node is in its grace period"), i/2+1)
 		}
 	})
@@ -295,13 +295,13 @@ func TestGrace_Log(t *testing.T) {
 // A quorum with one young node does not pause, and repairs each new lock there at once.
 func TestGrace_Minority(t *testing.T) {
 	t.Parallel()
-	forEachKind(t, 3, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		r.nodes[0].StartEmpty()
+	forEachKind(t, 3, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		r.Nodes[0].StartEmpty()
 		start := time.Now()
-		lock := r.mustLock(r.Manager, "a", opts...)
+		lock := r.MustLock(r.Manager, "a", opts...)
 		require.Equal(t, "the wait", time.Since(start), 0)
-		r.requireKeys(lock.Resource(), 3)
-		_, err := r.newManager(redlock.Config{}).TryLock(t.Context(), lock.Resource())
+		r.RequireKeys(lock.Resource(), 3)
+		_, err := r.NewManager(redlock.Config{}).TryLock(t.Context(), lock.Resource())
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.Equal(t, "the wait of a rival", time.Since(start), 0)
 	})
@@ -311,13 +311,13 @@ func TestGrace_Minority(t *testing.T) {
 func TestGrace_Contention(t *testing.T) {
 	t.Parallel()
 	measure := func(fault func(*fakeredis.Node)) (took time.Duration) {
-		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.setRoundTrip(rtt)
-			each(r.nodes, func(n *fakeredis.Node) { n.SetJitter(rtt) })
-			fault(r.nodes[0])
+		rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			r.SetRoundTrip(rig.RTT)
+			rig.Each(r.Nodes, func(n *fakeredis.Node) { n.SetJitter(rig.RTT) })
+			fault(r.Nodes[0])
 			var managers []*redlock.Manager
 			for range 4 {
-				managers = append(managers, r.newManager(redlock.Config{}))
+				managers = append(managers, r.NewManager(redlock.Config{}))
 				require.NoError(t, managers[len(managers)-1].Ping(t.Context()))
 			}
 			start := time.Now()
@@ -342,15 +342,16 @@ func TestGrace_Admit(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			onBothTransports(t, n, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, n, func(t *testing.T, r *rig.Rig) {
 				for range 2 { // before the first connection, and with an old one
-					each(r.nodes, (*fakeredis.Node).StartEmpty)
+					rig.Each(r.Nodes, (*fakeredis.Node).StartEmpty)
 					require.NoError(t, r.Admit(t.Context()))
-					require.Equal(t, "the wait after Admit", r.timeLock(r.Manager), 0)
-					requireAtLeast(t, "the wait of another manager", r.timeLock(r.newManager(redlock.Config{})), failoverGrace)
+					require.Equal(t, "the wait after Admit", timeLock(r, r.Manager), 0)
+					waited := timeLock(r, r.NewManager(redlock.Config{}))
+					rig.RequireAtLeast(t, "the wait of another manager", waited, rig.FailoverGrace)
 				}
-				each(r.nodes, (*fakeredis.Node).StartEmpty)
-				requireAtLeast(t, "the wait for a later server", r.timeLock(r.Manager), failoverGrace)
+				rig.Each(r.Nodes, (*fakeredis.Node).StartEmpty)
+				rig.RequireAtLeast(t, "the wait for a later server", timeLock(r, r.Manager), rig.FailoverGrace)
 			})
 		})
 	}
@@ -361,16 +362,16 @@ func TestGrace_RestartDuringAdmit(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []time.Duration{time.Second, 2500 * time.Millisecond} {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
-				r.nodes[2].Blackhole(true)
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+				r.Nodes[2].Blackhole(true)
 				admitted := make(chan error, 1)
 				go func() { admitted <- r.Admit(t.Context()) }()
 				faketime.Advance(delay)
-				each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
+				rig.Each(r.Nodes[:2], (*fakeredis.Node).StartEmpty)
 				// An attempt can fail, if its ping meets another dead connection while the third node is silent.
 				start := time.Now()
-				require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(time.Minute)))
-				requireAtLeast(t, "the wait", time.Since(start), failoverGrace)
+				require.NoError(t, r.Do(t.Context(), "a", rig.NoWork, redlock.WithWait(time.Minute)))
+				rig.RequireAtLeast(t, "the wait", time.Since(start), rig.FailoverGrace)
 				require.NoError(t, <-admitted)
 			})
 		})
@@ -381,10 +382,10 @@ func TestGrace_RestartDuringAdmit(t *testing.T) {
 func TestGrace_Guard(t *testing.T) {
 	t.Parallel()
 	cfg := redlock.Config{RestartGuard: time.Minute}
-	onBothTransportsWith(t, 1, cfg, func(t *testing.T, r *rig) {
-		r.nodes[0].Start()
+	rig.OnBothTransportsWith(t, 1, cfg, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Start()
 		require.NoError(t, r.Admit(t.Context()))
-		require.Equal(t, "the wait", r.timeLock(r.newManager(cfg)), 0)
+		require.Equal(t, "the wait", timeLock(r, r.NewManager(cfg)), 0)
 	})
 }
 
@@ -393,13 +394,13 @@ func TestGrace_LostLock(t *testing.T) {
 	t.Parallel()
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			forEachKind(t, n, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-				lock := r.mustLock(r.Manager, "a", opts...)
+			forEachKind(t, n, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+				lock := r.MustLock(r.Manager, "a", opts...)
 				faketime.Advance(999 * time.Millisecond) // gives the shortest period
-				each(r.nodes, (*fakeredis.Node).StartEmpty)
+				rig.Each(r.Nodes, (*fakeredis.Node).StartEmpty)
 				faketime.Advance(noticeTime)
 				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
-				r.requireKeys(lock.Resource(), 0)
+				r.RequireKeys(lock.Resource(), 0)
 			})
 		})
 	}
@@ -408,13 +409,13 @@ func TestGrace_LostLock(t *testing.T) {
 // A holder also finds a restart in time if the old server has not closed its connection.
 func TestGrace_SilentRestart(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		for phase := range 10 {
-			lock := r.mustLock(r.Manager, "a")
+			lock := r.MustLock(r.Manager, "a")
 			faketime.Advance(time.Duration(phase)*330*time.Millisecond + time.Millisecond)
-			r.nodes[0].DropConnections()
-			r.nodes[0].StartEmpty()
-			faketime.Advance(failoverGrace)
+			r.Nodes[0].DropConnections()
+			r.Nodes[0].StartEmpty()
+			faketime.Advance(rig.FailoverGrace)
 			require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 		}
 	})
@@ -423,14 +424,14 @@ func TestGrace_SilentRestart(t *testing.T) {
 // A lock on a bare majority ends when one of its nodes loses it, even if the node that never had it does not reply.
 func TestGrace_BareMajority(t *testing.T) {
 	t.Parallel()
-	forEachKind(t, 3, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		r.nodes[2].Kill()
-		r.connect()
+	forEachKind(t, 3, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		r.Nodes[2].Kill()
+		r.Connect()
 		faketime.Advance(5 * time.Second) // a client has given up dialing
-		lock := r.mustLock(r.Manager, "a", opts...)
-		faketime.Advance(graceRetry)
-		r.nodes[0].StartEmpty()
-		faketime.Advance(failoverGrace)
+		lock := r.MustLock(r.Manager, "a", opts...)
+		faketime.Advance(rig.GraceRetry)
+		r.Nodes[0].StartEmpty()
+		faketime.Advance(rig.FailoverGrace)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 		faketime.Advance(lock.TTL()) // the last key of a caller-chosen token is left to expire
 	})
@@ -439,16 +440,16 @@ func TestGrace_BareMajority(t *testing.T) {
 // Every kind of lock survives a restart that keeps the data, and a rolling restart of three empty servers.
 func TestGrace_Survival(t *testing.T) {
 	t.Parallel()
-	forEachKind(t, 3, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		lock := r.mustLock(r.Manager, "a", opts...)
-		each(r.nodes, (*fakeredis.Node).Start)
-		for _, n := range r.nodes {
+	forEachKind(t, 3, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		lock := r.MustLock(r.Manager, "a", opts...)
+		rig.Each(r.Nodes, (*fakeredis.Node).Start)
+		for _, n := range r.Nodes {
 			faketime.Advance(noticeTime)
 			n.StartEmpty()
 		}
 		faketime.Advance(noticeTime)
 		requirelock.Held(t, lock)
-		r.requireKeys(lock.Resource(), 3)
+		r.RequireKeys(lock.Resource(), 3)
 	})
 }
 
@@ -457,14 +458,14 @@ func TestGrace_OldSnapshot(t *testing.T) {
 	t.Parallel()
 	for name, opts := range map[string][]redlock.LockOption{"extended": nil, "no expiry": {redlock.WithNoExpiry()}} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
-				lock := r.mustLock(r.Manager, "a", opts...)
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+				lock := r.MustLock(r.Manager, "a", opts...)
 				_ = lock.Extend(t.Context(), time.Hour)
 				until := lock.Until()
-				r.nodes[0].StartEmpty()
-				r.nodes[0].Set("a", lock.Token(), 2*time.Second)
+				r.Nodes[0].StartEmpty()
+				r.Nodes[0].Set("a", lock.Token(), 2*time.Second)
 				faketime.Advance(time.Minute)
-				requirelock.Taken(t, r.newManager(redlock.Config{}), "a")
+				requirelock.Taken(t, r.NewManager(redlock.Config{}), "a")
 				requirelock.Held(t, lock)
 				require.Equal(t, "Until", lock.Until(), until)
 			})
@@ -475,31 +476,31 @@ func TestGrace_OldSnapshot(t *testing.T) {
 // The check covers the time that an extension in flight adds by the vote of the previous server.
 func TestGrace_ExtensionInFlight(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		r.nodes[2].Kill()
-		r.nodes[1].SetDelay(0, 500*time.Millisecond)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
+		r.Nodes[2].Kill()
+		r.Nodes[1].SetDelay(0, 500*time.Millisecond)
 		time.AfterFunc(100*time.Millisecond, func() {
-			r.nodes[0].StartEmpty()
-			r.nodes[0].Set("a", lock.Token(), 9*time.Second)
+			r.Nodes[0].StartEmpty()
+			r.Nodes[0].Set("a", lock.Token(), 9*time.Second)
 		})
-		r.mustExtend(lock, time.Hour)
+		r.MustExtend(lock, time.Hour)
 		faketime.Advance(time.Minute)
-		require.Equal(t, "the key on the new server", r.nodes[0].Get("a"), lock.Token())
+		require.Equal(t, "the key on the new server", r.Nodes[0].Get("a"), lock.Token())
 	})
 }
 
 // A check that gets no answer is repeated.
 func TestGrace_CheckRepeated(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
-		r.nodes[0].FailWith("evalsha", "BUSY Redis is busy running a script")
-		r.nodes[0].StartEmpty()
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+		r.Nodes[0].FailWith("evalsha", "BUSY Redis is busy running a script")
+		r.Nodes[0].StartEmpty()
 		faketime.Advance(time.Minute)
 		require.Equal(t, "Valid without an answer", lock.Valid(), true)
-		r.nodes[0].FailWith("evalsha", "")
-		faketime.Advance(time.Second + graceRetry)
+		r.Nodes[0].FailWith("evalsha", "")
+		faketime.Advance(time.Second + rig.GraceRetry)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 	})
 }
@@ -507,10 +508,10 @@ func TestGrace_CheckRepeated(t *testing.T) {
 // Close does not wait for a check that gets no answer.
 func TestGrace_CloseDuringCheck(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
-		r.nodes[0].Start()
-		r.nodes[0].OnCommand(when("EVAL", fakeredis.Action{Delay: time.Hour}))
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
+		r.Nodes[0].Start()
+		r.Nodes[0].OnCommand(rig.When("EVAL", fakeredis.Action{Delay: time.Hour}))
 		faketime.Advance(noticeTime)
 		start := time.Now()
 		require.ErrorContains(t, r.Close(t.Context()), "keys are unconfirmed")
@@ -521,24 +522,24 @@ func TestGrace_CloseDuringCheck(t *testing.T) {
 // The vote of a server that is replaced during the call counts neither for an acquire nor for Resume.
 func TestGrace_VoteInFlight(t *testing.T) {
 	t.Parallel()
-	for name, call := range map[string]func(r *rig) (*redlock.Lock, error){
-		"TryLock": func(r *rig) (*redlock.Lock, error) {
-			r.nodes[2].Set("a", "theirs", time.Minute)
-			return r.TryLock(r.t.Context(), "a")
+	for name, call := range map[string]func(r *rig.Rig) (*redlock.Lock, error){
+		"TryLock": func(r *rig.Rig) (*redlock.Lock, error) {
+			r.Nodes[2].Set("a", "theirs", time.Minute)
+			return r.TryLock(r.T.Context(), "a")
 		},
-		"Resume": func(r *rig) (*redlock.Lock, error) {
-			r.setKeys(time.Minute, time.Minute)
-			return r.Resume(r.t.Context(), "a", "mine")
+		"Resume": func(r *rig.Rig) (*redlock.Lock, error) {
+			r.SetKeys(time.Minute, time.Minute)
+			return r.Resume(r.T.Context(), "a", "mine")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransportsWith(t, 3, redlock.Config{NodeTimeout: 2 * time.Second}, func(t *testing.T, r *rig) {
-				r.connect()
+			rig.OnBothTransportsWith(t, 3, redlock.Config{NodeTimeout: 2 * time.Second}, func(t *testing.T, r *rig.Rig) {
+				r.Connect()
 				faketime.Advance(time.Second)
-				r.nodes[1].SetDelay(0, 1500*time.Millisecond)
+				r.Nodes[1].SetDelay(0, 1500*time.Millisecond)
 				time.AfterFunc(50*time.Millisecond, func() {
-					r.nodes[0].StartEmpty()
-					r.nodes[0].Set("a", "theirs", time.Minute)
+					r.Nodes[0].StartEmpty()
+					r.Nodes[0].Set("a", "theirs", time.Minute)
 				})
 				if lock, err := call(r); err == nil {
 					t.Errorf("got %v, which only one node has", lock)
@@ -552,12 +553,12 @@ func TestGrace_VoteInFlight(t *testing.T) {
 // trip, and its keys would refuse rivals although nobody holds the lock.
 func TestGrace_NonVoterReplaced(t *testing.T) {
 	t.Parallel()
-	onBothTransportsWith(t, 3, redlock.Config{NodeTimeout: 2 * time.Second}, func(t *testing.T, r *rig) {
-		r.connect()
+	rig.OnBothTransportsWith(t, 3, redlock.Config{NodeTimeout: 2 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
 		faketime.Advance(time.Second)
 		const roundTrip = 1500 * time.Millisecond
-		r.nodes[1].SetDelay(0, roundTrip)
-		r.nodes[0].StartEmpty()
+		r.Nodes[1].SetDelay(0, roundTrip)
+		r.Nodes[0].StartEmpty()
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a")
 		require.NoError(t, err)
@@ -568,36 +569,36 @@ func TestGrace_NonVoterReplaced(t *testing.T) {
 // A client's pool reconnects silently. A grant from the new server does not count, however recent the last INFO is.
 func TestGrace_SilentReconnect(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]time.Duration{"INFO follows": time.Second, "INFO is recent": 0},
-		func(t *testing.T, r *rig, idle time.Duration) {
-			client := r.newClient(redis.Options{})
-			m := r.newManager(onClient(client))
-			r.timeLock(m)
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]time.Duration{"INFO follows": time.Second, "INFO is recent": 0},
+		func(t *testing.T, r *rig.Rig, idle time.Duration) {
+			client := r.NewClient(redis.Options{})
+			m := r.NewManager(rig.OnClient(client))
+			timeLock(r, m)
 			faketime.Advance(idle)
 			var restart sync.Once
-			client.AddHook(beforeEach(func(redis.Cmder) {
+			client.AddHook(rig.BeforeEach(func(redis.Cmder) {
 				// As if the pool had dialed, and another manager had loaded the scripts.
-				restart.Do(func() { r.nodes[0].SetRunID("restarted") })
+				restart.Do(func() { r.Nodes[0].SetRunID("restarted") })
 			}))
-			requireAtLeast(t, "the wait", r.timeLock(m), failoverGrace)
+			rig.RequireAtLeast(t, "the wait", timeLock(r, m), rig.FailoverGrace)
 		})
 }
 
 // Calls in several pipelines that meet a new server all release their keys, which a caller-chosen token depends on.
 func TestGrace_PipelinesInFlight(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(20 * time.Millisecond)
+	rig.OnClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(20 * time.Millisecond)
 		for round := range 3 { // the first two fill the pool
 			if round == 2 {
 				faketime.Advance(time.Minute)
-				r.nodes[0].SetRunID("restarted")
+				r.Nodes[0].SetRunID("restarted")
 			}
 			var callers sync.WaitGroup
 			for i := range 4 {
 				callers.Go(func() {
 					faketime.Sleep(time.Duration(i) * 3 * time.Millisecond)
-					if err := r.Do(t.Context(), fmt.Sprint(i), noWork, jobToken, redlock.WithWait(0)); err != nil {
+					if err := r.Do(t.Context(), fmt.Sprint(i), rig.NoWork, rig.JobToken, redlock.WithWait(0)); err != nil {
 						t.Errorf("Do = %v, want nil", err)
 					}
 				})
@@ -611,45 +612,45 @@ func TestGrace_PipelinesInFlight(t *testing.T) {
 func TestGrace_InfoRate(t *testing.T) {
 	t.Parallel()
 	type rates struct{ oneLock, manyLocks, heldLock int }
-	test := func(want rates) func(*testing.T, *rig) {
-		return func(t *testing.T, r *rig) {
-			r.connect()
-			r.setRoundTrip(100 * time.Microsecond)
+	test := func(want rates) func(*testing.T, *rig.Rig) {
+		return func(t *testing.T, r *rig.Rig) {
+			r.Connect()
+			r.SetRoundTrip(100 * time.Microsecond)
 			infos := func(f func()) int {
 				faketime.Advance(time.Minute + 100*time.Millisecond)
-				before := countCommands(r.nodes[0], "INFO")
+				before := rig.CountCommands(r.Nodes[0], "INFO")
 				f()
-				return countCommands(r.nodes[0], "INFO") - before
+				return rig.CountCommands(r.Nodes[0], "INFO") - before
 			}
-			require.Equal(t, "for one lock", infos(func() { r.timeLock(r.Manager) }), want.oneLock)
+			require.Equal(t, "for one lock", infos(func() { timeLock(r, r.Manager) }), want.oneLock)
 			require.Equal(t, "for 100 locks in 20ms", infos(func() {
 				for range 100 {
-					r.timeLock(r.Manager)
+					timeLock(r, r.Manager)
 				}
 			}), want.manyLocks)
-			r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+			r.MustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
 			require.Equal(t, "for a lock in 10s", infos(func() { faketime.Advance(10 * time.Second) }), want.heldLock)
 		}
 	}
-	bubble(t, 1, redlock.Config{}, test(rates{0, 0, 40}))
-	onClients(t, 1, redlock.Config{}, test(rates{2, 101, 20}))
+	rig.Bubble(t, 1, redlock.Config{}, test(rates{0, 0, 40}))
+	rig.OnClients(t, 1, redlock.Config{}, test(rates{2, 101, 20}))
 }
 
 // On a slow network, the heartbeat keeps no call waiting for a connection, and still finds a restart.
 func TestGrace_SlowHeartbeat(t *testing.T) {
 	t.Parallel()
-	onClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.OnClients(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		const roundTrip = 300 * time.Millisecond
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
-		r.setRoundTrip(roundTrip)
+		lock := r.MustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+		r.SetRoundTrip(roundTrip)
 		for i := range 20 {
 			start := time.Now()
 			require.NoError(t, lock.Extend(t.Context(), 0))
 			require.Equal(t, "the time of Extend", time.Since(start), roundTrip)
 			faketime.Advance(time.Duration(i) * 130 * time.Millisecond)
 		}
-		r.nodes[0].StartEmpty()
-		r.setRoundTrip(0)
+		r.Nodes[0].StartEmpty()
+		r.SetRoundTrip(0)
 		faketime.Advance(2 * time.Second)
 		require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 	})

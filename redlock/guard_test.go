@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -26,10 +27,10 @@ func guardOf(guard time.Duration, prefix string) redlock.Config {
 }
 
 // requireNoQuorum requires that TryLock fails with ErrNoQuorum.
-func requireNoQuorum(r *rig, m *redlock.Manager) {
-	r.t.Helper()
-	_, err := m.TryLock(r.t.Context(), "probe")
-	require.ErrorIs(r.t, err, redlock.ErrNoQuorum)
+func requireNoQuorum(r *rig.Rig, m *redlock.Manager) {
+	r.T.Helper()
+	_, err := m.TryLock(r.T.Context(), "probe")
+	require.ErrorIs(r.T, err, redlock.ErrNoQuorum)
 }
 
 func guardAndTTL(d time.Duration, prefix string) redlock.Config {
@@ -50,15 +51,15 @@ func TestGuard_DataLoss(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+			rig.Bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig.Rig) {
 				_ = r.Ping(t.Context())
 				faketime.Advance(63 * time.Second) // the new nodes are admitted, and were waited for once
 				require.NoError(t, r.Ping(t.Context()))
-				other := r.newManager(minuteGuard())
+				other := r.NewManager(minuteGuard())
 				require.NoError(t, other.Ping(t.Context()))
-				lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
-				r.nodes[2].Do("DEL", "a") // as if only two had it
-				forget(r.nodes[0])
+				lock := r.MustLock(r.Manager, "a", redlock.WithTTL(time.Minute))
+				r.Nodes[2].Do("DEL", "a") // as if only two had it
+				forget(r.Nodes[0])
 				for lock.Valid() {
 					_, _ = r.TryLock(t.Context(), "b") // it may admit the node, and must not
 					if got, err := other.TryLock(t.Context(), "a"); err == nil {
@@ -67,9 +68,9 @@ func TestGuard_DataLoss(t *testing.T) {
 					faketime.Advance(time.Second)
 				}
 				faketime.Advance(5 * time.Second)
-				r.nodes[1].Kill() // its vote is needed again
+				r.Nodes[1].Kill() // its vote is needed again
 				faketime.Advance(time.Second)
-				r.mustLock(other, "a")
+				r.MustLock(other, "a")
 			})
 		})
 	}
@@ -79,16 +80,16 @@ func TestGuard_DataLoss(t *testing.T) {
 // period. This is what the guard prevents.
 func TestGuard_Disabled(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		holder := r.newProcess(redlock.Config{})
-		r.nodes[2].Kill()
-		lock := r.mustLock(holder.Manager, "a", redlock.WithTTL(time.Minute))
-		holder.freeze()
-		r.nodes[0].Kill()
-		r.nodes[0].StartEmpty()
-		r.nodes[2].Start()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		holder := r.NewProcess(redlock.Config{})
+		r.Nodes[2].Kill()
+		lock := r.MustLock(holder.Manager, "a", redlock.WithTTL(time.Minute))
+		holder.Freeze()
+		r.Nodes[0].Kill()
+		r.Nodes[0].StartEmpty()
+		r.Nodes[2].Start()
 		faketime.Advance(time.Second)
-		r.mustLock(r.Manager, "a")
+		r.MustLock(r.Manager, "a")
 		require.Equal(t, "Valid", lock.Valid(), true)
 	})
 }
@@ -99,7 +100,7 @@ func TestGuard_NewDeployment(t *testing.T) {
 	var log strings.Builder
 	down := 0
 	hooks := redlock.Hooks{NodeDown: func(redlock.NodeEvent) { down++ }}
-	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig.Rig) {
 		until := time.Now().Add(time.Minute)
 		_ = r.Ping(t.Context())
 		faketime.Advance(time.Second)
@@ -110,35 +111,35 @@ func TestGuard_NewDeployment(t *testing.T) {
 			t.Errorf("NodeDown was called %d times, want 3 and a warning about the quarantine in:\n%s", down, &log)
 		}
 		require.NoError(t, r.Admit(t.Context()))
-		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		r.MustUnlock(r.MustLock(r.Manager, "a"))
 
-		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() })
+		rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Kill(); n.StartEmpty() })
 		begun := time.Now()
-		lock, err := r.Lock(withTimeout(t, time.Hour), "a")
+		lock, err := r.Lock(rig.WithTimeout(t, time.Hour), "a")
 		for errors.Is(err, redlock.ErrNoQuorum) {
-			lock, err = r.Lock(withTimeout(t, time.Hour), "a")
+			lock, err = r.Lock(rig.WithTimeout(t, time.Hour), "a")
 		}
 		waited := time.Since(begun)
 		require.NoError(t, err)
 		require.Between(t, "elapsed time", waited, time.Minute, 63*time.Second)
-		r.mustUnlock(lock)
-		each(r.nodes, func(n *fakeredis.Node) { n.Kill(); n.Start() }) // a planned restart, with the data
+		r.MustUnlock(lock)
+		rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Kill(); n.Start() }) // a planned restart, with the data
 		require.NoError(t, r.Admit(t.Context()))
 		synctest.Wait()
-		r.mustLock(r.Manager, "a")
+		r.MustLock(r.Manager, "a")
 	}, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), redlock.WithHooks(hooks))
 }
 
 // Locks remain available while the nodes are replaced one after the other.
 func TestGuard_RollingRestart(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, minuteGuard(), func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		for _, node := range r.nodes {
+		for _, node := range r.Nodes {
 			node.Kill()
 			node.StartEmpty()
 			for range 63 { // then it votes: the next one is away
-				r.mustUnlock(r.mustLock(r.Manager, "a"))
+				r.MustUnlock(r.MustLock(r.Manager, "a"))
 				faketime.Advance(time.Second)
 			}
 		}
@@ -148,46 +149,46 @@ func TestGuard_RollingRestart(t *testing.T) {
 // The quarantine begins with the restart, also while a manager on the application's clients is idle.
 func TestGuard_IdleClient(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		cfg := guardOf(10*time.Second, "")
-		for i := range r.nodes {
-			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i)})))
+		for i := range r.Nodes {
+			cfg.Nodes = append(cfg.Nodes, redlock.Client(r.NewClient(redis.Options{Addr: rig.NodeAddress(i)})))
 		}
-		m := r.newManager(cfg)
+		m := r.NewManager(cfg)
 		require.NoError(t, m.Admit(t.Context()))
-		for _, n := range r.nodes {
+		for _, n := range r.Nodes {
 			n.StartEmpty()
 			faketime.Advance(cfg.RestartGuard + 3*time.Second)
 		}
-		r.mustLock(m, "a")
+		r.MustLock(m, "a")
 	})
 }
 
 // An idle manager leaves a Limiter's permits to the application.
 func TestGuard_Limiter(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		cfg := guardOf(time.Second, "")
-		client := r.newClient(redis.Options{})
-		client.Options().Limiter = new(limiter)
+		client := r.NewClient(redis.Options{})
+		client.Options().Limiter = new(rig.Limiter)
 		cfg.Nodes = []redlock.Node{redlock.Client(client)}
-		require.NoError(t, r.newManager(cfg).Admit(t.Context()))
-		before := r.commandCount()
+		require.NoError(t, r.NewManager(cfg).Admit(t.Context()))
+		before := r.CommandCount()
 		faketime.Advance(time.Minute)
-		require.Equal(t, "commands of an idle manager", r.commandCount()-before, 0)
+		require.Equal(t, "commands of an idle manager", r.CommandCount()-before, 0)
 	})
 }
 
 // Until Admit completes the raising of a guard, no key outlasts the old one.
 func TestGuard_Raise(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, guardOf(time.Second, ""), func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, guardOf(time.Second, ""), func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		raised := r.newManager(guardOf(10*time.Second, ""))
-		lock := r.mustLock(raised, "a")
+		raised := r.NewManager(guardOf(10*time.Second, ""))
+		lock := r.MustLock(raised, "a")
 		_, err := raised.TryLock(t.Context(), "b", redlock.WithTTL(10*time.Second))
 		for _, err := range []error{err, lock.Extend(t.Context(), 10*time.Second), lock.ExtendBy(t.Context(), time.Second)} {
-			if !errors.Is(err, redlock.ErrNoQuorum) || r.nodes[0].PTTL("a") > time.Second {
+			if !errors.Is(err, redlock.ErrNoQuorum) || r.Nodes[0].PTTL("a") > time.Second {
 				t.Errorf("error = %v, want ErrNoQuorum and an unchanged TTL", err)
 			}
 		}
@@ -199,32 +200,32 @@ func TestGuard_Raise(t *testing.T) {
 // Repair sets no key on a quarantined node.
 func TestGuard_Repair(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		r.nodes[0].FlushAll()
+		r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		r.Nodes[0].FlushAll()
 		faketime.Advance(9 * time.Second)
-		r.requireKeys("a", 2)
+		r.RequireKeys("a", 2)
 		faketime.Advance(4 * time.Second)
-		r.requireKeys("a", 3)
+		r.RequireKeys("a", 3)
 	})
 }
 
 // A service waits for its own guard, and keeps its own longest TTL.
 func TestGuard_OtherService(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, guardOf(10*time.Second, "long:"), map[string]bool{"by time": false, "by Admit": true},
-		func(t *testing.T, r *rig, admit bool) {
-			short := r.newManager(guardOf(time.Second, "short:"))
+	rig.ForEachCase(t, 3, guardOf(10*time.Second, "long:"), map[string]bool{"by time": false, "by Admit": true},
+		func(t *testing.T, r *rig.Rig, admit bool) {
+			short := r.NewManager(guardOf(time.Second, "short:"))
 			requireNoQuorum(r, short)
 			if admit {
 				require.NoError(t, short.Admit(t.Context()))
 			}
 			faketime.Advance(9 * time.Second)
-			r.mustLock(short, "a")
+			r.MustLock(short, "a")
 			requireNoQuorum(r, r.Manager)
 			faketime.Advance(2 * time.Second)
-			r.mustLock(r.Manager, "a", redlock.WithTTL(10*time.Second))
+			r.MustLock(r.Manager, "a", redlock.WithTTL(10*time.Second))
 		})
 }
 
@@ -232,14 +233,14 @@ func TestGuard_OtherService(t *testing.T) {
 func TestGuard_ShortLivedManagers(t *testing.T) {
 	t.Parallel()
 	cfg := guardOf(10*time.Second, "")
-	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, cfg, func(t *testing.T, r *rig.Rig) {
 		for range 4 {
-			m := r.newManager(cfg)
+			m := r.NewManager(cfg)
 			requireNoQuorum(r, m)
 			require.NoError(t, m.Close(t.Context()))
 			faketime.Advance(3 * time.Second)
 		}
-		r.mustLock(r.newManager(cfg), "a")
+		r.MustLock(r.NewManager(cfg), "a")
 	})
 }
 
@@ -247,49 +248,49 @@ func TestGuard_ShortLivedManagers(t *testing.T) {
 func TestGuard_RaiseByRestart(t *testing.T) {
 	t.Parallel()
 	short := guardAndTTL(time.Second, "")
-	bubble(t, 3, short, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, short, func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
 		require.NoError(t, r.Close(t.Context()))
-		each(r.nodes, (*fakeredis.Node).Start)
-		long := r.newManager(guardAndTTL(10*time.Second, ""))
+		rig.Each(r.Nodes, (*fakeredis.Node).Start)
+		long := r.NewManager(guardAndTTL(10*time.Second, ""))
 		_ = long.Ping(t.Context())
 		faketime.Advance(12 * time.Second)
-		cron := r.newManager(short)
-		r.mustLock(cron, "b")
+		cron := r.NewManager(short)
+		r.MustLock(cron, "b")
 		l, err := long.TryLock(t.Context(), "a")
 		if err != nil {
 			return
 		}
-		each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).StartEmpty)
 		faketime.Advance(3 * time.Second)
-		r.requireExclusion(l, cron)
+		r.RequireExclusion(l, cron)
 	})
 }
 
 // A node that lost its data rejects a repair on a connection that stayed open.
 func TestGuard_RejectsRepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, guardOf(10*time.Second, ""), func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		lock := r.mustLock(r.Manager, "a")
-		r.nodes[0].FlushAll()
-		r.mustExtend(lock, 5*time.Second)
+		lock := r.MustLock(r.Manager, "a")
+		r.Nodes[0].FlushAll()
+		r.MustExtend(lock, 5*time.Second)
 		faketime.Advance(time.Millisecond)
-		r.requireKeys("a", 2)
+		r.RequireKeys("a", 2)
 	})
 }
 
 // A server that lacks a command or a permission for the guard is misconfigured.
 func TestGuard_Unsupported(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]func(*fakeredis.Node){
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"EVAL is denied":  func(n *fakeredis.Node) { n.Deny("eval") },
 		"HSET is denied":  func(n *fakeredis.Node) { n.Deny("hset") },
 		"HSET is unknown": func(n *fakeredis.Node) { n.FailWith("hset", "ERR Unknown Redis command called from script") },
 		"HSET is blocked": func(n *fakeredis.Node) { n.FailWith("hset", "ERR not available on this service") },
 		"EVAL is unknown": func(n *fakeredis.Node) { n.FailWith("eval", "ERR unknown command 'EVAL'") },
-	}, func(t *testing.T, r *rig, restrict func(*fakeredis.Node)) {
-		restrict(r.nodes[0])
-		requirelock.ConfigError(t, r.newManager(minuteGuard()).Ping(t.Context()), "nodes[0]", "not support restart_guard")
+	}, func(t *testing.T, r *rig.Rig, restrict func(*fakeredis.Node)) {
+		restrict(r.Nodes[0])
+		requirelock.ConfigError(t, r.NewManager(minuteGuard()).Ping(t.Context()), "nodes[0]", "not support restart_guard")
 	})
 }

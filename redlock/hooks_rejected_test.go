@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -24,17 +25,17 @@ type operator struct {
 }
 
 // watchOnBothTransports runs f with a connected manager on three nodes, by address and through clients.
-func watchOnBothTransports(t *testing.T, replicas int, f func(t *testing.T, r *rig, o *operator)) {
+func watchOnBothTransports(t *testing.T, replicas int, f func(t *testing.T, r *rig.Rig, o *operator)) {
 	t.Helper()
 	t.Parallel()
 	clients := map[string]bool{"address": false, "client": true}
-	forEachCase(t, 3, redlock.Config{}, clients, func(t *testing.T, r *rig, client bool) {
+	rig.ForEachCase(t, 3, redlock.Config{}, clients, func(t *testing.T, r *rig.Rig, client bool) {
 		var cfg redlock.Config
-		for i, n := range r.nodes {
+		for i, n := range r.Nodes {
 			n.SetReplicas(replicas, 0)
-			node := redlock.Node{Host: nodeHost(i)}
+			node := redlock.Node{Host: rig.NodeHost(i)}
 			if client {
-				node = redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i)}))
+				node = redlock.Client(r.NewClient(redis.Options{Addr: rig.NodeAddress(i)}))
 			}
 			node.Replicas = replicas
 			cfg.Nodes = append(cfg.Nodes, node)
@@ -43,8 +44,8 @@ func watchOnBothTransports(t *testing.T, replicas int, f func(t *testing.T, r *r
 		all := o.hooks()
 		hooks := redlock.Hooks{NodeUp: all.NodeUp, NodeDown: all.NodeDown, NodeRejected: all.NodeRejected}
 		logger := slog.New(slog.NewTextHandler(&o.log, nil))
-		r.Manager = r.newManager(cfg, redlock.WithHooks(hooks), redlock.WithLogger(logger))
-		r.connect()
+		r.Manager = r.NewManager(cfg, redlock.WithHooks(hooks), redlock.WithLogger(logger))
+		r.Connect()
 		require.Equal(t, "nodes that are up", len(o.drain()), 3)
 		f(t, r, &o)
 	})
@@ -62,19 +63,19 @@ func TestNodeRejected_Causes(t *testing.T) {
 	} {
 		code, _, _ := strings.Cut(reply, " ")
 		t.Run(code, func(t *testing.T) {
-			watchOnBothTransports(t, 0, func(t *testing.T, r *rig, o *operator) {
-				r.nodes[1].FailWith("set", reply)
-				r.mustUnlock(r.mustLock(r.Manager, "a"))
-				o.requireRejection(t, nodeAddress(1), reply)
+			watchOnBothTransports(t, 0, func(t *testing.T, r *rig.Rig, o *operator) {
+				r.Nodes[1].FailWith("set", reply)
+				r.MustUnlock(r.MustLock(r.Manager, "a"))
+				o.requireRejection(t, rig.NodeAddress(1), reply)
 			})
 		})
 	}
 	t.Run("replicas", func(t *testing.T) {
-		watchOnBothTransports(t, 1, func(t *testing.T, r *rig, o *operator) {
-			r.nodes[1].SetReplicas(0, 0)
-			r.mustUnlock(r.mustLock(r.Manager, "a"))
+		watchOnBothTransports(t, 1, func(t *testing.T, r *rig.Rig, o *operator) {
+			r.Nodes[1].SetReplicas(0, 0)
+			r.MustUnlock(r.MustLock(r.Manager, "a"))
 			faketime.Advance(2 * time.Second)
-			o.requireRejection(t, nodeAddress(1), "the replicas did not acknowledge")
+			o.requireRejection(t, rig.NodeAddress(1), "the replicas did not acknowledge")
 		})
 	})
 }
@@ -93,11 +94,11 @@ func (o *operator) requireRejection(t *testing.T, node, cause string) {
 
 // A missing permission is reported as it is in the error of a call.
 func TestNodeRejected_ConfigError(t *testing.T) {
-	watchOnBothTransports(t, 0, func(t *testing.T, r *rig, o *operator) {
-		lock := r.mustLock(r.Manager, "a")
-		r.nodes[2].Deny("del")
-		r.mustUnlock(lock)
-		o.requireRejection(t, nodeAddress(2), "lack of an ACL permission")
+	watchOnBothTransports(t, 0, func(t *testing.T, r *rig.Rig, o *operator) {
+		lock := r.MustLock(r.Manager, "a")
+		r.Nodes[2].Deny("del")
+		r.MustUnlock(lock)
+		o.requireRejection(t, rig.NodeAddress(2), "lack of an ACL permission")
 		denied := require.ErrorAs[*redlock.ConfigError](t, o.nodes["rejected"].Err)
 		require.Equal(t, "Field", denied.Field, "nodes[2].username")
 	})
@@ -105,25 +106,25 @@ func TestNodeRejected_ConfigError(t *testing.T) {
 
 // Each node is reported at most once a minute, and only while it rejects commands.
 func TestNodeRejected_Rate(t *testing.T) {
-	watchOnBothTransports(t, 0, func(t *testing.T, r *rig, o *operator) {
+	watchOnBothTransports(t, 0, func(t *testing.T, r *rig.Rig, o *operator) {
 		lockFor := func(seconds int) {
 			for range seconds {
-				r.mustUnlock(r.mustLock(r.Manager, "a"))
+				r.MustUnlock(r.MustLock(r.Manager, "a"))
 				faketime.Advance(time.Second)
 			}
 		}
-		r.nodes[0].FailWith("set", "OOM")
+		r.Nodes[0].FailWith("set", "OOM")
 		lockFor(60)
-		o.requireEvents(t, "rejected "+nodeAddress(0))
+		o.requireEvents(t, "rejected "+rig.NodeAddress(0))
 		lockFor(1)
-		o.requireEvents(t, "rejected "+nodeAddress(0))
+		o.requireEvents(t, "rejected "+rig.NodeAddress(0))
 
-		r.nodes[0].FailWith("set", "")
-		r.nodes[1].FailWith("set", "OOM")
+		r.Nodes[0].FailWith("set", "")
+		r.Nodes[1].FailWith("set", "OOM")
 		lockFor(1)
-		o.requireEvents(t, "rejected "+nodeAddress(1))
+		o.requireEvents(t, "rejected "+rig.NodeAddress(1))
 
-		r.nodes[1].FailWith("set", "")
+		r.Nodes[1].FailWith("set", "")
 		lockFor(200)
 		o.requireEvents(t)
 		require.Equal(t, "lines in the log", strings.Count(o.log.String(), "\n"), 3)
@@ -133,17 +134,17 @@ func TestNodeRejected_Rate(t *testing.T) {
 // A connection that ends while WAIT is in flight is not a rejection.
 func TestNodeRejected_InterruptedWait(t *testing.T) {
 	t.Parallel()
-	for name, interrupt := range map[string]func(*rig){
-		"crash":   func(r *rig) { r.nodes[1].Kill() },
-		"silence": func(r *rig) { r.nodes[1].DropConnections() },
-		"Close":   func(r *rig) { _ = r.Close(withTimeout(r.t, time.Millisecond)) },
+	for name, interrupt := range map[string]func(*rig.Rig){
+		"crash":   func(r *rig.Rig) { r.Nodes[1].Kill() },
+		"silence": func(r *rig.Rig) { r.Nodes[1].DropConnections() },
+		"Close":   func(r *rig.Rig) { _ = r.Close(rig.WithTimeout(r.T, time.Millisecond)) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			watchOnBothTransports(t, 1, func(t *testing.T, r *rig, o *operator) {
-				r.nodes[1].OnCommand(when("WAIT", fakeredis.Action{Drop: true}))
-				r.mustLock(r.Manager, "a")
-				r.nodes[1].OnCommand(nil)
-				r.requireKeys("a", 3)
+			watchOnBothTransports(t, 1, func(t *testing.T, r *rig.Rig, o *operator) {
+				r.Nodes[1].OnCommand(rig.When("WAIT", fakeredis.Action{Drop: true}))
+				r.MustLock(r.Manager, "a")
+				r.Nodes[1].OnCommand(nil)
+				r.RequireKeys("a", 3)
 				interrupt(r)
 				o.requireNoRejection(t)
 			})
@@ -153,7 +154,7 @@ func TestNodeRejected_InterruptedWait(t *testing.T) {
 
 func (o *operator) requireNoRejection(t *testing.T) {
 	t.Helper()
-	faketime.Advance(cleanupTime)
+	faketime.Advance(rig.CleanupTime)
 	if news := fmt.Sprint(o.drain(), o.log.String()); strings.Contains(news, "reject") {
 		t.Fatalf("events and log = %s, want no rejection", news)
 	}
@@ -162,14 +163,14 @@ func (o *operator) requireNoRejection(t *testing.T) {
 // Routine events are not rejections. The table covers migrations and failovers.
 func TestNodeRejected_Routine(t *testing.T) {
 	t.Parallel()
-	for name, routine := range map[string]func(t *testing.T, r *rig){
-		"contention": func(t *testing.T, r *rig) {
-			r.setRoundTrip(rtt)
+	for name, routine := range map[string]func(t *testing.T, r *rig.Rig){
+		"contention": func(t *testing.T, r *rig.Rig) {
+			r.SetRoundTrip(rig.RTT)
 			var callers sync.WaitGroup
-			for _, m := range []*redlock.Manager{r.Manager, r.Manager, r.newManager(redlock.Config{})} {
+			for _, m := range []*redlock.Manager{r.Manager, r.Manager, r.NewManager(redlock.Config{})} {
 				callers.Go(func() {
 					for range 20 {
-						if err := m.Do(t.Context(), "a", noWork); err != nil {
+						if err := m.Do(t.Context(), "a", rig.NoWork); err != nil {
 							t.Errorf("Do = %v, want nil", err)
 						}
 					}
@@ -177,46 +178,46 @@ func TestNodeRejected_Routine(t *testing.T) {
 			}
 			callers.Wait()
 		},
-		"canceled call": func(t *testing.T, r *rig) {
-			r.setRoundTrip(rtt)
-			_, err := r.TryLock(withTimeout(t, rtt/2), "a")
+		"canceled call": func(t *testing.T, r *rig.Rig) {
+			r.SetRoundTrip(rig.RTT)
+			_, err := r.TryLock(rig.WithTimeout(t, rig.RTT/2), "a")
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		},
-		"flushed scripts": func(t *testing.T, r *rig) {
-			each(r.nodes, (*fakeredis.Node).ScriptFlush)
-			lock := r.mustLock(r.Manager, "a", redlock.WithFence())
-			r.mustExtend(lock, time.Minute)
-			r.mustUnlock(lock)
+		"flushed scripts": func(t *testing.T, r *rig.Rig) {
+			rig.Each(r.Nodes, (*fakeredis.Node).ScriptFlush)
+			lock := r.MustLock(r.Manager, "a", redlock.WithFence())
+			r.MustExtend(lock, time.Minute)
+			r.MustUnlock(lock)
 		},
-		"flushed scripts and canceled call": func(t *testing.T, r *rig) { // its acquire is not sent again
-			r.setRoundTrip(rtt)
-			each(r.nodes, (*fakeredis.Node).ScriptFlush)
-			_, err := r.TryLock(withTimeout(t, rtt/2), "a", redlock.WithFence())
+		"flushed scripts and canceled call": func(t *testing.T, r *rig.Rig) { // its acquire is not sent again
+			r.SetRoundTrip(rig.RTT)
+			rig.Each(r.Nodes, (*fakeredis.Node).ScriptFlush)
+			_, err := r.TryLock(rig.WithTimeout(t, rig.RTT/2), "a", redlock.WithFence())
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 		},
-		"other data": func(t *testing.T, r *rig) {
-			each(r.nodes, func(n *fakeredis.Node) { n.Do("HSET", "a", "field", "value") })
+		"other data": func(t *testing.T, r *rig.Rig) {
+			rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Do("HSET", "a", "field", "value") })
 			for _, opts := range [][]redlock.LockOption{nil, {redlock.WithFence()}, {redlock.WithShared()}} {
 				_, err := r.TryLock(t.Context(), "a", opts...)
 				require.ErrorContains(t, err, "WRONGTYPE")
 			}
 		},
-		"refused queue": func(t *testing.T, r *rig) {
-			each(r.nodes, func(n *fakeredis.Node) { n.Deny("zadd") })
-			r.setKeys(time.Second, time.Second, time.Second)
-			require.NoError(t, r.Do(t.Context(), "a", noWork))
+		"refused queue": func(t *testing.T, r *rig.Rig) {
+			rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Deny("zadd") })
+			r.SetKeys(time.Second, time.Second, time.Second)
+			require.NoError(t, r.Do(t.Context(), "a", rig.NoWork))
 		},
-		"restart": func(t *testing.T, r *rig) {
-			r.nodes[0].Kill()
-			require.NoError(t, r.Do(t.Context(), "a", noWork))
-			r.nodes[0].Start()
-			r.nodes[0].FailWith("*", "LOADING Redis is loading the dataset in memory")
+		"restart": func(t *testing.T, r *rig.Rig) {
+			r.Nodes[0].Kill()
+			require.NoError(t, r.Do(t.Context(), "a", rig.NoWork))
+			r.Nodes[0].Start()
+			r.Nodes[0].FailWith("*", "LOADING Redis is loading the dataset in memory")
 			faketime.Advance(2 * time.Second)
-			require.NoError(t, r.Do(t.Context(), "a", noWork))
+			require.NoError(t, r.Do(t.Context(), "a", rig.NoWork))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			watchOnBothTransports(t, 0, func(t *testing.T, r *rig, o *operator) {
+			watchOnBothTransports(t, 0, func(t *testing.T, r *rig.Rig, o *operator) {
 				routine(t, r)
 				o.requireNoRejection(t)
 			})

@@ -15,6 +15,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -83,9 +84,9 @@ func (slowLog) Handle(context.Context, slog.Record) error {
 func TestHooks_Calls(t *testing.T) {
 	t.Parallel()
 	var o hookRecorder
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.setRoundTrip(rtt)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.SetRoundTrip(rig.RTT)
 		o.requireEvents(t, "up 10.0.0.1:6379")
 		type key struct{}
 		ctx := context.WithValue(t.Context(), key{}, "of the call")
@@ -95,7 +96,7 @@ func TestHooks_Calls(t *testing.T) {
 		e := o.locks["acquired"]
 		require.Equal(t, "Context.Value", e.Context.Value(key{}), "of the call")
 		require.Equal(t, "Carry", e.Carry, "mine")
-		require.Equal(t, "Duration", e.Duration, rtt)
+		require.Equal(t, "Duration", e.Duration, rig.RTT)
 		require.Equal(t, "Held", e.Held, 0)
 		require.NoError(t, e.Err)
 		_, err = r.TryLock(ctx, "a")
@@ -110,7 +111,7 @@ func TestHooks_Calls(t *testing.T) {
 		_ = lock.Unlock(ctx)
 		o.requireEvents(t, "released a")
 		e = o.locks["released"]
-		require.Equal(t, "Duration", e.Duration, rtt)
+		require.Equal(t, "Duration", e.Duration, rig.RTT)
 		require.Between(t, "Held", e.Held, time.Second, 2*time.Second)
 		require.Equal(t, "Carry", e.Carry, "mine")
 		require.NoError(t, e.Err)
@@ -129,10 +130,10 @@ func TestHooks_Fence(t *testing.T) {
 	t.Parallel()
 	var fences []uint64
 	record := func(e redlock.LockEvent) { fences = append(fences, e.Fence) }
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithFence())
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithFence())
 		require.NoError(t, lock.Extend(t.Context(), 0))
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		if want := lock.Fence(); want == 0 || !slices.Equal(fences, []uint64{want, want, want}) {
 			t.Errorf("fencing tokens of the events = %d, want %d three times", fences, want)
 		}
@@ -143,15 +144,15 @@ func TestHooks_Fence(t *testing.T) {
 func TestHooks_Background(t *testing.T) {
 	t.Parallel()
 	var o hookRecorder
-	bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+	rig.Bubble(t, 1, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 		faketime.Advance(time.Minute)
 		require.Between(t, "Held", o.locks["renewed"].Held, 58*time.Second, time.Minute)
 		require.NoError(t, o.locks["renewed"].Err)
-		r.nodes[0].KillClients() // it is connected again at once
+		r.Nodes[0].KillClients() // it is connected again at once
 		faketime.Advance(time.Second)
 		o.drain()
-		r.nodes[0].Kill()
+		r.Nodes[0].Kill()
 		faketime.Advance(time.Minute)
 		events := o.drain()
 		err := o.locks["renewed"].Err
@@ -163,7 +164,7 @@ func TestHooks_Background(t *testing.T) {
 		if !slices.Equal(events, want) || e.Duration < time.Minute || e.Err == nil {
 			t.Errorf("events = %q with %+v, want %q with an error after a minute up", events, e, want)
 		}
-		r.nodes[0].Start()
+		r.Nodes[0].Start()
 		faketime.Advance(2 * time.Second)
 		o.requireEvents(t, "up 10.0.0.1:6379")
 		require.Between(t, "Duration of the outage", o.nodes["up"].Duration, 58*time.Second, 62*time.Second)
@@ -175,16 +176,16 @@ func TestHooks_Background(t *testing.T) {
 func TestHooks_OneEndPerLock(t *testing.T) {
 	t.Parallel()
 	var o hookRecorder
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		unlocked := r.mustLock(r.Manager, "unlocked")
-		r.mustLock(r.Manager, "expired", redlock.WithTTL(time.Second))
-		stolen := r.mustLock(r.Manager, "stolen")
-		r.mustLock(r.Manager, "taken again")
-		r.mustLock(r.Manager, "closed")
-		require.NoError(t, r.mustLock(r.Manager, "detached").Detach())
-		undecided := r.mustLock(r.Manager, "undecided")
-		each(r.nodes, func(node *fakeredis.Node) { node.Do("DEL", "stolen", "taken again") })
-		r.mustLock(r.Manager, "taken again")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		unlocked := r.MustLock(r.Manager, "unlocked")
+		r.MustLock(r.Manager, "expired", redlock.WithTTL(time.Second))
+		stolen := r.MustLock(r.Manager, "stolen")
+		r.MustLock(r.Manager, "taken again")
+		r.MustLock(r.Manager, "closed")
+		require.NoError(t, r.MustLock(r.Manager, "detached").Detach())
+		undecided := r.MustLock(r.Manager, "undecided")
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.Do("DEL", "stolen", "taken again") })
+		r.MustLock(r.Manager, "taken again")
 		_ = stolen.Extend(t.Context(), 0)
 		faketime.Advance(2 * time.Second)
 		var calls sync.WaitGroup
@@ -192,9 +193,9 @@ func TestHooks_OneEndPerLock(t *testing.T) {
 			calls.Go(func() { _ = unlocked.Unlock(t.Context()) })
 		}
 		calls.Wait()
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(true) })
+		rig.Each(r.Nodes[:2], func(node *fakeredis.Node) { node.Stall(true) })
 		require.ErrorIs(t, undecided.Unlock(t.Context()), redlock.ErrNoQuorum)
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.Stall(false) })
+		rig.Each(r.Nodes[:2], func(node *fakeredis.Node) { node.Stall(false) })
 		faketime.Advance(time.Second)
 		_ = undecided.Unlock(t.Context())
 		_ = r.Close(t.Context())
@@ -216,9 +217,9 @@ func TestHooks_OneEndPerLock(t *testing.T) {
 // A hook may call the manager, and close it.
 func TestHooks_Reentrant(t *testing.T) {
 	t.Parallel()
-	var r *rig
+	var r *rig.Rig
 	var errs []error
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, rig *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, rig *rig.Rig) {
 		r = rig
 		_, err := r.TryLock(t.Context(), "a")
 		require.NoError(t, err)
@@ -248,18 +249,18 @@ func TestHooks_Blocking(t *testing.T) {
 		},
 		Renewed: func(redlock.LockEvent) { renewed++; <-release },
 	}
-	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig.Rig) {
 		release = make(chan struct{})
 		go func() { _, _ = r.TryLock(t.Context(), "blocks") }()
 		synctest.Wait()
 		var locks []*redlock.Lock
 		for _, resource := range []string{"a", "b"} {
-			locks = append(locks, r.mustLock(r.Manager, resource, redlock.WithAutoRenew()))
+			locks = append(locks, r.MustLock(r.Manager, resource, redlock.WithAutoRenew()))
 		}
 		faketime.Advance(20 * time.Second)
 		require.Equal(t, "calls of Acquired", acquired, 3)
 		require.Equal(t, "calls of Renewed", renewed, 1)
-		for _, n := range r.nodes { // the one that takes the majority away comes back first
+		for _, n := range r.Nodes { // the one that takes the majority away comes back first
 			n.Kill()
 			faketime.Advance(time.Second / 2)
 			n.Start()
@@ -279,13 +280,13 @@ func TestHooks_Blocking(t *testing.T) {
 // A logger that blocks keeps no node from voting.
 func TestHooks_SlowLogger(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		each(r.nodes, (*fakeredis.Node).Kill)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		rig.Each(r.Nodes, (*fakeredis.Node).Kill)
 		faketime.Advance(100 * time.Millisecond)
-		each(r.nodes, (*fakeredis.Node).Start)
+		rig.Each(r.Nodes, (*fakeredis.Node).Start)
 		faketime.Advance(2 * time.Second)
-		r.mustUnlock(r.mustLock(r.Manager, "a"))
+		r.MustUnlock(r.MustLock(r.Manager, "a"))
 		faketime.Advance(2 * time.Minute) // the log is written
 	}, redlock.WithLogger(slog.New(slowLog{})))
 }
@@ -294,12 +295,12 @@ func TestHooks_SlowLogger(t *testing.T) {
 func TestHooks_Panic(t *testing.T) {
 	t.Parallel()
 	broken := redlock.Hooks{Acquired: func(redlock.LockEvent) { panic("in the hook") }}
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		defer func() {
 			require.Equal(t, "panic", recover(), "in the hook")
 			require.Equal(t, "len(Held)", len(r.Held()), 0)
 			synctest.Wait()
-			r.requireKeys("a", 0)
+			r.RequireKeys("a", 0)
 		}()
 		_, _ = r.Lock(t.Context(), "a", redlock.WithNoExpiry())
 	}, redlock.WithHooks(broken))
@@ -309,10 +310,10 @@ func TestHooks_Panic(t *testing.T) {
 func TestHooks_Waited(t *testing.T) {
 	t.Parallel()
 	var o hookRecorder
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
 		o.drain()
-		r.setKeys(2 * time.Second)
+		r.SetKeys(2 * time.Second)
 		_, err := r.Lock(t.Context(), "a", redlock.WithWait(time.Second))
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		o.requireEvents(t, "refused a", "waited a")
@@ -334,8 +335,8 @@ func TestHooks_Replaced(t *testing.T) {
 	var called []string
 	first := redlock.WithHooks(redlock.Hooks{Acquired: func(redlock.LockEvent) { called = append(called, "first") }})
 	second := redlock.WithHooks(redlock.Hooks{Released: func(redlock.LockEvent) { called = append(called, "second") }})
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		require.NoError(t, r.Do(t.Context(), "a", noWork))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		require.NoError(t, r.Do(t.Context(), "a", rig.NoWork))
 		require.Equal(t, "hooks", strings.Join(called, " "), "second")
 	}, first, second)
 }

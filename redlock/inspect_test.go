@@ -15,15 +15,16 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // Inspect reports the holder according to the majority, and the state of each node.
 func TestInspect_Holder(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.newManager(redlock.Config{Owner: "worker"}), "a")
-		r.nodes[2].Do("DEL", "a")
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.NewManager(redlock.Config{Owner: "worker"}), "a")
+		r.Nodes[2].Do("DEL", "a")
 		faketime.Advance(4 * time.Second)
 		state, err := r.Inspect(t.Context(), "a")
 		want := redlock.NodeState{Token: lock.Token(), Owner: "worker", Remaining: 6 * time.Second}
@@ -33,9 +34,9 @@ func TestInspect_Holder(t *testing.T) {
 		require.Equal(t, "Fence", state.Fence, 0)
 		require.Equal(t, "holder", got, want)
 		require.Equal(t, "len(Nodes)", len(state.Nodes), 3)
-		want.Node = nodeAddress(1)
+		want.Node = rig.NodeAddress(1)
 		require.Equal(t, "Nodes[1]", state.Nodes[1], want)
-		require.Equal(t, "Nodes[2]", state.Nodes[2], redlock.NodeState{Node: nodeAddress(2)})
+		require.Equal(t, "Nodes[2]", state.Nodes[2], redlock.NodeState{Node: rig.NodeAddress(2)})
 	})
 }
 
@@ -63,9 +64,9 @@ func TestInspect_Majority(t *testing.T) {
 		"what is no lock":       {[]string{long, long}, []time.Duration{0, 0}, true, "", 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+			rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 				for i, value := range row.kept {
-					r.nodes[i].Set("a", value, row.ttl[i])
+					r.Nodes[i].Set("a", value, row.ttl[i])
 				}
 				state, err := r.Inspect(t.Context(), "a")
 				require.NoError(t, err)
@@ -81,13 +82,13 @@ func TestInspect_Majority(t *testing.T) {
 // Without a quorum, Inspect returns the replies that it has together with ErrNoQuorum.
 func TestInspect_NoQuorum(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
-		r.nodes[0].Kill()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(0, 0, 0)
+		r.Nodes[0].Kill()
 		if state, err := r.Inspect(t.Context(), "a"); state.Token != "mine" || state.Nodes[0].Err == nil || err != nil {
 			t.Errorf("Inspect with a dead minority = %+v, %v; want the token and the error of node 0", state, err)
 		}
-		r.nodes[1].Kill()
+		r.Nodes[1].Kill()
 		state, err := r.Inspect(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Equal(t, "Locked", state.Locked, false)
@@ -117,7 +118,7 @@ func TestInspect_PrintEscapes(t *testing.T) {
 // Inspect returns at its deadline.
 func TestInspect_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, r *rig.Rig, _ *redlock.Lock) error {
 		_, err := r.Inspect(ctx, "a")
 		return err
 	})
@@ -126,8 +127,8 @@ func TestInspect_Deadline(t *testing.T) {
 // Inspect reports a free resource as not locked, whatever else is held.
 func TestInspect_Free(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a")
 		state, err := r.Inspect(t.Context(), "b")
 		require.NoError(t, err)
 		require.Equal(t, "Resource", state.Resource, "b")
@@ -139,8 +140,8 @@ func TestInspect_Free(t *testing.T) {
 // A note follows the owner, which is shortened if necessary, so that List accepts the label.
 func TestInspect_OwnerNote(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{Owner: strings.Repeat("é", 128)}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a", redlock.WithOwnerNote("mark"))
+	rig.Bubble(t, 3, redlock.Config{Owner: strings.Repeat("é", 128)}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a", redlock.WithOwnerNote("mark"))
 		listing, err := r.List(t.Context(), "")
 		require.NoError(t, err)
 		require.Equal(t, "Owner", listing.Locks[0].Owner, strings.Repeat("é", 124)+" (mark)")
@@ -155,9 +156,9 @@ func TestInspect_OwnerNote(t *testing.T) {
 // that reads the arguments, and for the first connection.
 func TestInspect_NilOnConnect(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]bool{"first connection": false, "later connection": true},
-		func(t *testing.T, r *rig, connected bool) {
-			r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]bool{"first connection": false, "later connection": true},
+		func(t *testing.T, r *rig.Rig, connected bool) {
+			r.MustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
 			var failing atomic.Bool
 			onConnect := func(context.Context, *redis.Conn) error {
 				if failing.Load() {
@@ -165,9 +166,9 @@ func TestInspect_NilOnConnect(t *testing.T) {
 				}
 				return nil
 			}
-			client := r.newClient(redis.Options{ConnMaxLifetime: time.Second, OnConnect: onConnect})
-			client.AddHook(beforeEach(func(cmd redis.Cmder) { cmd.Args() }))
-			m := r.newManager(onClient(client))
+			client := r.NewClient(redis.Options{ConnMaxLifetime: time.Second, OnConnect: onConnect})
+			client.AddHook(rig.BeforeEach(func(cmd redis.Cmder) { cmd.Args() }))
+			m := r.NewManager(rig.OnClient(client))
 			if connected {
 				requirelock.Locked(t, m, "a", true)
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -19,13 +20,13 @@ import (
 // Margin.
 func TestLease_Until(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{DriftFactor: 0.1, Margin: 50 * time.Millisecond}, func(t *testing.T, r *rig) {
-		r.connect()
-		each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
+	rig.Bubble(t, 3, redlock.Config{DriftFactor: 0.1, Margin: 50 * time.Millisecond}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.SetDelay(0, 50*time.Millisecond) })
 		const ttl = 1501 * time.Millisecond
 		start := time.Now()
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(ttl-time.Millisecond+1))
-		require.Equal(t, "TTL on the node", r.nodes[0].PTTL("a")+time.Since(start), ttl)
+		lock := r.MustLock(r.Manager, "a", redlock.WithTTL(ttl-time.Millisecond+1))
+		require.Equal(t, "TTL on the node", r.Nodes[0].PTTL("a")+time.Since(start), ttl)
 		require.Equal(t, "TTL", lock.TTL(), ttl)
 		require.Equal(t, "validity", lock.Until().Sub(start), ttl-ttl/10-52*time.Millisecond)
 	})
@@ -34,10 +35,10 @@ func TestLease_Until(t *testing.T) {
 // A local timer ends the lock at Until, without I/O and before its keys expire.
 func TestLease_Expiry(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		ctx := lock.Context(t.Context())
-		each(r.nodes, func(node *fakeredis.Node) { node.Blackhole(true) })
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.Blackhole(true) })
 		until := lock.Until()
 		require.Equal(t, "Valid", lock.Valid(), true)
 		require.Equal(t, "Remaining", lock.Remaining(), time.Until(until))
@@ -51,7 +52,7 @@ func TestLease_Expiry(t *testing.T) {
 		requirelock.Ended(t, lock, redlock.ErrExpired)
 		require.Receive(t, "the end of the lock's context", ctx.Done())
 		require.ErrorIs(t, context.Cause(ctx), redlock.ErrExpired)
-		r.requireKeys("a", 3) // so nobody else can have the lock yet
+		r.RequireKeys("a", 3) // so nobody else can have the lock yet
 	})
 }
 
@@ -60,7 +61,7 @@ func TestLease_ZeroLock(t *testing.T) {
 	t.Parallel()
 	for name, lock := range map[string]*redlock.Lock{"nil": nil, "zero": {}} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+			rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 				ctx := t.Context()
 				held, isHeldErr := lock.IsHeld(ctx)
 				for method, err := range map[string]error{
@@ -87,11 +88,11 @@ func TestLease_ZeroLock(t *testing.T) {
 // WithMaxHold ends a lock on time, however it is extended.
 func TestLease_MaxHold(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string][]redlock.LockOption{
+	rig.ForEachCase(t, 3, redlock.Config{TTL: 10 * time.Second}, map[string][]redlock.LockOption{
 		"by its holder": nil, "by renewal": {redlock.WithAutoRenew()},
-	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
+	}, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
 		start := time.Now()
-		lock := r.mustLock(r.Manager, "a", append(opts, redlock.WithMaxHold(15*time.Second))...)
+		lock := r.MustLock(r.Manager, "a", append(opts, redlock.WithMaxHold(15*time.Second))...)
 		for range 3 {
 			faketime.Advance(4 * time.Second)
 			if err := lock.Extend(t.Context(), 0); opts == nil && err != nil {
@@ -101,22 +102,22 @@ func TestLease_MaxHold(t *testing.T) {
 		require.Receive(t, "the end of the lock", lock.Done())
 		require.Equal(t, "time held", time.Since(start), 15*time.Second)
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
-		faketime.Advance(rtt)
-		r.requireKeys("a", 0) // the last extension has made them outlast the limit
+		faketime.Advance(rig.RTT)
+		r.RequireKeys("a", 0) // the last extension has made them outlast the limit
 	})
 }
 
 // An expired lock is never released, because another process may have resumed it.
 func TestLease_ExpiredIsNotReleased(t *testing.T) {
 	t.Parallel()
-	for name, release := range map[string]func(r *rig, old *redlock.Lock) error{
-		"by its timer": func(_ *rig, old *redlock.Lock) error { return old.Err() },
-		"by an Unlock": func(r *rig, old *redlock.Lock) error { return old.Unlock(r.t.Context()) },
-		"by Close":     func(r *rig, old *redlock.Lock) error { return errors.Join(r.Close(r.t.Context()), old.Err()) },
+	for name, release := range map[string]func(r *rig.Rig, old *redlock.Lock) error{
+		"by its timer": func(_ *rig.Rig, old *redlock.Lock) error { return old.Err() },
+		"by an Unlock": func(r *rig.Rig, old *redlock.Lock) error { return old.Unlock(r.T.Context()) },
+		"by Close":     func(r *rig.Rig, old *redlock.Lock) error { return errors.Join(r.Close(r.T.Context()), old.Err()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
-				old := r.mustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+				old := r.MustLock(r.Manager, "a", redlock.WithTTL(2*time.Second))
 				successor := resumeElsewhere(r, old)
 				faketime.Advance(3 * time.Second)
 				require.ErrorIs(t, release(r, old), redlock.ErrExpired)
@@ -129,8 +130,8 @@ func TestLease_ExpiredIsNotReleased(t *testing.T) {
 // The validity runs down with the clock.
 func TestLease_Remaining(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		before := lock.Remaining()
 		faketime.Advance(3 * time.Second)
 		require.Equal(t, "Remaining", lock.Remaining(), before-3*time.Second)

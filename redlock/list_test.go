@@ -13,6 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -35,16 +36,16 @@ func requireListed(
 // List describes held locks, leftovers and the waiters of a semaphore in order, and omits the library's keys.
 func TestList_Describes(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		worker := r.newManager(redlock.Config{Owner: "worker"})
-		fenced := r.mustLock(worker, "b", redlock.WithFence())
-		r.mustLock(worker, "a", redlock.WithNoExpiry())
-		r.mustLock(worker, "c")
-		permit := r.mustLock(worker, "d", redlock.WithPermits(1))
-		won := r.lockAsync(r.newManager(redlock.Config{Owner: "next"}), "d", redlock.WithPermits(1))
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		worker := r.NewManager(redlock.Config{Owner: "worker"})
+		fenced := r.MustLock(worker, "b", redlock.WithFence())
+		r.MustLock(worker, "a", redlock.WithNoExpiry())
+		r.MustLock(worker, "c")
+		permit := r.MustLock(worker, "d", redlock.WithPermits(1))
+		won := r.LockAsync(r.NewManager(redlock.Config{Owner: "next"}), "d", redlock.WithPermits(1))
 		faketime.Advance(4 * time.Second)
-		r.nodes[0].Do("DEL", "b", "c")
-		r.nodes[1].Do("DEL", "c")
+		r.Nodes[0].Do("DEL", "b", "c")
+		r.Nodes[1].Do("DEL", "c")
 
 		const left = 6 * time.Second
 		want := redlock.Listing{Locks: []redlock.ListedLock{
@@ -58,43 +59,43 @@ func TestList_Describes(t *testing.T) {
 			t.Errorf("ListAll = %+v, %v\nwant %+v", got, err, want)
 		}
 		requireListed(t, r.List, "d:", "d:0")
-		r.mustUnlock(permit)
-		r.mustUnlock(<-won)
+		r.MustUnlock(permit)
+		r.MustUnlock(<-won)
 	})
 }
 
 // A string without a generated token is counted, or listed by name if there is a reason. Its value never appears.
 func TestList_OtherStrings(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		for _, n := range r.nodes {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		for _, n := range r.Nodes {
 			n.Set("app:cache", "secret@secret\x1f4711", time.Minute)
 			n.Set("app:page", strings.Repeat("secret", 200), time.Minute)
 			n.Do("HSET", "app:hash", "secret", "secret")
 		}
-		lock := r.mustLock(r.Manager, "app:import", redlock.WithToken("secret"))
+		lock := r.MustLock(r.Manager, "app:import", redlock.WithToken("secret"))
 		if listing := requireListed(t, r.List, ""); listing.Skipped != 3 {
 			t.Errorf("Skipped = %d, want 3", listing.Skipped)
 		}
 		all := requireListed(t, r.ListAll, "", "app:cache", "app:import")
-		prefixed := requireListed(t, r.newManager(redlock.Config{KeyPrefix: "app:"}).List, "", "cache", "import")
-		won := r.lockAsync(r.newManager(redlock.Config{}), "app:import")
+		prefixed := requireListed(t, r.NewManager(redlock.Config{KeyPrefix: "app:"}).List, "", "cache", "import")
+		won := r.LockAsync(r.NewManager(redlock.Config{}), "app:import")
 		faketime.Advance(time.Second)
 		awaited := requireListed(t, r.List, "", "app:import")
 		if text := fmt.Sprint(all, prefixed, awaited); strings.Contains(text, "sec") || strings.Contains(text, "4711") {
 			t.Errorf("a value appears in %s", text)
 		}
-		r.mustUnlock(lock)
-		r.mustUnlock(<-won)
+		r.MustUnlock(lock)
+		r.MustUnlock(<-won)
 	})
 }
 
 // A resource whose name resembles that of a queue does not make List reveal a string of the application.
 func TestList_QueueLookalike(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Set("cache", "secret", time.Minute)
-		r.mustLock(r.Manager, "{1}:{1}:queue:cache", asReader)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Set("cache", "secret", time.Minute)
+		r.MustLock(r.Manager, "{1}:{1}:queue:cache", asReader)
 		requireListed(t, r.List, "", "{1}:{1}:queue:cache")
 	})
 }
@@ -115,8 +116,8 @@ func TestList_Lookalike(t *testing.T) {
 		{1, 0, "lister", "lister"},
 		{3, 0, "web-1.example:815", "web-1.example:815"},
 	} {
-		bubble(t, c.nodes, redlock.Config{Owner: "lister"}, func(t *testing.T, r *rig) {
-			r.nodes[0].Set("key", strings.Repeat("0a", 16)+"@"+c.label, c.ttl)
+		rig.Bubble(t, c.nodes, redlock.Config{Owner: "lister"}, func(t *testing.T, r *rig.Rig) {
+			r.Nodes[0].Set("key", strings.Repeat("0a", 16)+"@"+c.label, c.ttl)
 			if got := requireListed(t, r.ListAll, "", "key").Locks[0].Owner; got != c.owner {
 				t.Errorf("%+v: Owner = %q, want %q", c, got, c.owner)
 			}
@@ -127,10 +128,10 @@ func TestList_Lookalike(t *testing.T) {
 // Glob characters are literal, a reserved prefix is an error, and printing quotes unprintable names.
 func TestList_Prefix(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		names := []string{"a*", "a?", "a[b]", `a\b`, "a\x1b"}
 		for _, name := range append(names, "ab") {
-			r.mustLock(r.Manager, name)
+			r.MustLock(r.Manager, name)
 		}
 		for _, name := range names {
 			if text := fmt.Sprint(requireListed(t, r.List, name, name)); strings.Contains(text, "\x1b") {
@@ -146,22 +147,22 @@ func TestList_Prefix(t *testing.T) {
 // A silent minority is named and waited for only once. Without a majority, the result comes with ErrNoQuorum.
 func TestList_Outage(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig.Rig) {
 		const locks = 600 // several batches
 		for i := range locks {
-			r.mustLock(r.Manager, fmt.Sprint(i))
+			r.MustLock(r.Manager, fmt.Sprint(i))
 		}
-		r.nodes[2].Pause()
+		r.Nodes[2].Pause()
 		start := time.Now()
 		listing, err := r.List(t.Context(), "")
 		require.NoError(t, err)
 		require.Equal(t, "len(Locks)", len(listing.Locks), locks)
 		require.Equal(t, "Locks[0].Nodes", listing.Locks[0].Nodes, 2)
 		require.Between(t, "elapsed time", time.Since(start), 0, 3*time.Second)
-		if len(listing.Failed) != 1 || listing.Failed[0].Node != nodeAddress(2) {
-			t.Errorf("Failed = %v, want only %s", listing.Failed, nodeAddress(2))
+		if len(listing.Failed) != 1 || listing.Failed[0].Node != rig.NodeAddress(2) {
+			t.Errorf("Failed = %v, want only %s", listing.Failed, rig.NodeAddress(2))
 		}
-		r.nodes[1].Kill()
+		r.Nodes[1].Kill()
 		listing, err = r.List(t.Context(), "599")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.Equal(t, "len(Locks)", len(listing.Locks), 1)
@@ -172,10 +173,10 @@ func TestList_Outage(t *testing.T) {
 // List ends with its deadline, even through a client that ignores it.
 func TestList_Deadline(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.nodes[0].OnCommand(when("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].OnCommand(rig.When("SCAN", fakeredis.Action{Delay: 3 * time.Second}))
 		start := time.Now()
-		_, err := r.List(withTimeout(t, 200*time.Millisecond), "")
+		_, err := r.List(rig.WithTimeout(t, 200*time.Millisecond), "")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, "elapsed time", time.Since(start), 200*time.Millisecond)
 		faketime.Advance(3 * time.Second)
@@ -185,10 +186,10 @@ func TestList_Deadline(t *testing.T) {
 // ListAll also reports the strings that List skips, within its prefix.
 func TestListAll_OtherStrings(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
-		r.mustLock(r.Manager, "ab")
-		r.mustLock(r.Manager, "b")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(0, 0, 0)
+		r.MustLock(r.Manager, "ab")
+		r.MustLock(r.Manager, "b")
 		requireListed(t, r.List, "a", "ab")
 		requireListed(t, r.ListAll, "a", "a", "ab")
 	})
@@ -197,7 +198,7 @@ func TestListAll_OtherStrings(t *testing.T) {
 // ListAll returns at its deadline.
 func TestListAll_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, r *rig.Rig, _ *redlock.Lock) error {
 		_, err := r.ListAll(ctx, "")
 		return err
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -21,8 +22,8 @@ import (
 func TestLease_Context(t *testing.T) {
 	t.Parallel()
 	type key struct{}
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		parent, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, 17))
 		withParent, withLock := lock.Context(parent), lock.Context(t.Context())
 		require.Equal(t, "Value", withParent.Value(key{}), 17)
@@ -31,7 +32,7 @@ func TestLease_Context(t *testing.T) {
 		require.ErrorIs(t, withParent.Err(), context.Canceled)
 		require.NoError(t, errors.Join(lock.Err(), withLock.Err()))
 
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		require.ErrorIs(t, context.Cause(withLock), redlock.ErrReleased)
 	})
 }
@@ -40,7 +41,7 @@ func TestLease_Context(t *testing.T) {
 func TestDo_Nested(t *testing.T) {
 	t.Parallel()
 	type key struct{}
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		derive := func(ctx context.Context) context.Context {
 			ctx, cancel := context.WithTimeout(context.WithValue(ctx, key{}, 1), time.Hour)
 			t.Cleanup(cancel)
@@ -50,11 +51,11 @@ func TestDo_Nested(t *testing.T) {
 		var waited atomic.Int32
 		count := func(context.Context, *redlock.Lock) error { waited.Add(1); return nil }
 		require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
-			for _, inner := range []context.Context{ctx, derive(ctx), r.mustLock(r.Manager, "b").Context(derive(ctx))} {
-				require.ErrorIs(t, r.Do(inner, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
+			for _, inner := range []context.Context{ctx, derive(ctx), r.MustLock(r.Manager, "b").Context(derive(ctx))} {
+				require.ErrorIs(t, r.Do(inner, "a", rig.NoWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
 			}
 			wrapped := struct{ context.Context }{derive(ctx)} // the documented limit
-			require.NotErrorIs(t, r.Do(wrapped, "a", noWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
+			require.NotErrorIs(t, r.Do(wrapped, "a", rig.NoWork, redlock.WithWait(time.Second)), redlock.ErrAlreadyHeld)
 			for _, detached := range []context.Context{context.WithoutCancel(ctx), derive(context.WithoutCancel(ctx))} {
 				later.Go(func() {
 					if err := r.Do(detached, "a", count); err != nil {
@@ -64,7 +65,7 @@ func TestDo_Nested(t *testing.T) {
 			}
 			faketime.Advance(time.Second)
 			require.Equal(t, "calls that ran inside the outer Do", waited.Load(), 0)
-			return r.Do(ctx, "c", noWork)
+			return r.Do(ctx, "c", rig.NoWork)
 		}))
 		later.Wait()
 		require.Equal(t, "calls that waited for the outer Do", waited.Load(), 2)
@@ -74,9 +75,9 @@ func TestDo_Nested(t *testing.T) {
 // A command under the context of an expired lock is not executed.
 func TestContext_NoWriteAfterExpiry(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		client := r.newClient(redis.Options{})
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(200*time.Millisecond))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		client := r.NewClient(redis.Options{})
+		lock := r.MustLock(r.Manager, "a", redlock.WithTTL(200*time.Millisecond))
 		require.NoError(t, client.Incr(lock.Context(t.Context()), "balance").Err())
 		faketime.Sleep(500 * time.Millisecond)
 		for range 200 {
@@ -89,14 +90,14 @@ func TestContext_NoWriteAfterExpiry(t *testing.T) {
 // An error omits only the cancellation that the end of its own lock has caused.
 func TestContext_OtherErrors(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock, other := r.mustLock(r.Manager, "a"), r.mustLock(r.Manager, "b")
-		ctx, shutDown := lock.Context(t.Context()), lock.Context(canceledContext(t))
-		r.mustUnlock(lock)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock, other := r.MustLock(r.Manager, "a"), r.MustLock(r.Manager, "b")
+		ctx, shutDown := lock.Context(t.Context()), lock.Context(rig.CanceledContext(t))
+		r.MustUnlock(lock)
 		require.ErrorIs(t, lock.Extend(shutDown, 0), redlock.ErrReleased, context.Canceled)
-		require.ErrorIs(t, r.Do(ctx, "c", noWork), context.Canceled)
+		require.ErrorIs(t, r.Do(ctx, "c", rig.NoWork), context.Canceled)
 		require.ErrorIs(t, other.Extend(ctx, 0), context.Canceled)
-		r.mustUnlock(other)
+		r.MustUnlock(other)
 		require.ErrorIs(t, other.Extend(ctx, 0), redlock.ErrReleased, context.Canceled)
 	})
 }
@@ -115,10 +116,10 @@ func (c checkingContext) Done() <-chan struct{} {
 // A parent that uses the lock does not deadlock its end.
 func TestContext_ParentUsesLock(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		ctx := lock.Context(checkingContext{t.Context(), lock})
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		require.ErrorIs(t, context.Cause(ctx), redlock.ErrReleased)
 	})
 }
@@ -153,21 +154,21 @@ func TestContext_ParentBlocks(t *testing.T) {
 		"loss":        {[]redlock.LockOption{renewed}, func(n *fakeredis.Node) { n.Do("DEL", "a") }, redlock.ErrLost},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 				parent := &blockingContext{Context: t.Context(), unblock: make(chan struct{})}
 				defer close(parent.unblock)
-				ctx := r.mustLock(r.Manager, "a", row.opts...).Context(parent)
+				ctx := r.MustLock(r.Manager, "a", row.opts...).Context(parent)
 				parent.armed.Store(true)
-				row.fault(r.nodes[0])
-				expiring := r.mustLock(r.Manager, "b", redlock.WithTTL(20*time.Second)).Context(t.Context())
-				working := r.mustLock(r.Manager, "c", renewed)
+				row.fault(r.Nodes[0])
+				expiring := r.MustLock(r.Manager, "b", redlock.WithTTL(20*time.Second)).Context(t.Context())
+				working := r.MustLock(r.Manager, "c", renewed)
 
 				faketime.Advance(30 * time.Second)
 				require.Equal(t, "the parent has blocked", parent.blocked.Load(), true)
 				require.ErrorIs(t, context.Cause(ctx), row.cause)
 				require.ErrorIs(t, context.Cause(expiring), redlock.ErrExpired)
 				requirelock.Held(t, working)
-				require.NoError(t, r.Do(withTimeout(t, time.Second), "a", noWork))
+				require.NoError(t, r.Do(rig.WithTimeout(t, time.Second), "a", rig.NoWork))
 			})
 		})
 	}
@@ -176,11 +177,11 @@ func TestContext_ParentBlocks(t *testing.T) {
 // Close releases all locks in time although a parent blocks, and reports that.
 func TestContext_ParentBlocksClose(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		parent := &blockingContext{Context: t.Context(), unblock: make(chan struct{})}
 		defer close(parent.unblock)
-		r.mustLock(r.Manager, "a").Context(parent)
-		r.mustLock(r.Manager, "b")
+		r.MustLock(r.Manager, "a").Context(parent)
+		r.MustLock(r.Manager, "b")
 		parent.armed.Store(true)
 
 		start := time.Now()
@@ -188,7 +189,7 @@ func TestContext_ParentBlocksClose(t *testing.T) {
 		go func() { closed <- r.Close(t.Context()) }()
 		require.ErrorContains(t, require.Receive(t, "the result of Close", closed), "has not returned")
 		require.Between(t, "duration of Close", time.Since(start), 0, 2*time.Second)
-		r.requireKeys("a", 0)
-		r.requireKeys("b", 0)
+		r.RequireKeys("a", 0)
+		r.RequireKeys("b", 0)
 	})
 }

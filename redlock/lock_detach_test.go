@@ -7,6 +7,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,19 +19,19 @@ func TestDetach_KeepsKeys(t *testing.T) {
 		"chosen token": {redlock.WithToken("mine")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
-				lock := r.mustLock(r.Manager, "a", opts...)
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+				lock := r.MustLock(r.Manager, "a", opts...)
 				require.NoError(t, lock.Detach())
 				requirelock.Ended(t, lock, redlock.ErrReleased)
 				require.ErrorContains(t, lock.Unlock(t.Context()), "detached")
 				require.Equal(t, "len(Held)", len(r.Held()), 0)
-				successor, err := r.newManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
+				successor, err := r.NewManager(redlock.Config{}).Resume(t.Context(), "a", lock.Token())
 				require.NoError(t, err)
 				require.NoError(t, r.Close(t.Context()))
 				faketime.Advance(time.Second)
-				r.requireKeys("a", 3)
-				r.mustUnlock(successor)
-				r.requireKeys("a", 0)
+				r.RequireKeys("a", 3)
+				r.MustUnlock(successor)
+				r.RequireKeys("a", 0)
 			})
 		})
 	}
@@ -39,18 +40,18 @@ func TestDetach_KeepsKeys(t *testing.T) {
 // A detached lock is not released even on a node that did not reply to its acquire.
 func TestDetach_AcquireInDoubt(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[2].Pause()
-		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"))
-		r.mustUnlock(first)
-		second := r.mustLock(r.Manager, "a", redlock.WithToken("mine"))
+	rig.Bubble(t, 3, redlock.Config{TTL: time.Minute}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.Nodes[2].Pause()
+		first := r.MustLock(r.Manager, "a", redlock.WithToken("mine"))
+		r.MustUnlock(first)
+		second := r.MustLock(r.Manager, "a", redlock.WithToken("mine"))
 		faketime.Advance(3 * time.Second)
 		require.NoError(t, second.Detach())
-		r.nodes[2].Resume()
-		r.nodes[2].Set("a", "mine", time.Minute) // as a repair by its successor would
-		faketime.Advance(cleanupTime)
-		r.requireKeys("a", 3)
+		r.Nodes[2].Resume()
+		r.Nodes[2].Set("a", "mine", time.Minute) // as a repair by its successor would
+		faketime.Advance(rig.CleanupTime)
+		r.RequireKeys("a", 3)
 		faketime.Advance(time.Minute) // else Close reports the key, which may be that of the first lock
 	})
 }
@@ -58,22 +59,22 @@ func TestDetach_AcquireInDoubt(t *testing.T) {
 // A lock without expiry that is detached at once has no expiry on a slower node either.
 func TestDetach_NoExpirySlowNode(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[2].SetDelay(rtt/2, rtt/2)
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.Nodes[2].SetDelay(rig.RTT/2, rig.RTT/2)
 		lock, err := r.TryLock(t.Context(), "a", redlock.WithNoExpiry())
 		require.NoError(t, err)
 		require.NoError(t, lock.Detach())
 		faketime.Advance(time.Minute)
-		r.requireKeys("a", 3)
+		r.RequireKeys("a", 3)
 	})
 }
 
 // Detach reports why a lock has already ended.
 func TestDetach_EndedLock(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		faketime.Advance(lock.TTL())
 		require.ErrorIs(t, lock.Detach(), redlock.ErrExpired)
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -25,11 +26,11 @@ func (c errHookContext) Err() error {
 // A call that races Unlock reports the release, and does not blame the nodes.
 func TestIsHeld_RacingUnlock(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		lock := r.MustLock(r.Manager, "a")
 		// IsHeld reads the context's error after the lock's.
-		ctx := errHookContext{t.Context(), sync.OnceFunc(func() { r.mustUnlock(lock) })}
+		ctx := errHookContext{t.Context(), sync.OnceFunc(func() { r.MustUnlock(lock) })}
 		_, err := lock.IsHeld(ctx)
 		require.ErrorIs(t, err, redlock.ErrReleased)
 	})
@@ -38,11 +39,11 @@ func TestIsHeld_RacingUnlock(t *testing.T) {
 // IsHeld is true while a majority has the lock. Otherwise it ends the lock with ErrLost.
 func TestIsHeld_Majority(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		r.setKeys(-1)
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
+		r.SetKeys(-1)
 		requirelock.Held(t, lock)
-		r.setKeys(-1, -1)
+		r.SetKeys(-1, -1)
 		held, err := lock.IsHeld(t.Context())
 		require.Equal(t, "IsHeld", held, false)
 		require.ErrorIs(t, err, redlock.ErrLost)
@@ -53,9 +54,9 @@ func TestIsHeld_Majority(t *testing.T) {
 // Without a quorum, IsHeld fails and leaves the lock valid.
 func TestIsHeld_NoQuorum(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
-		each(r.nodes[:2], (*fakeredis.Node).Kill)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).Kill)
 		held, err := lock.IsHeld(t.Context())
 		require.Equal(t, "IsHeld", held, false)
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
@@ -66,7 +67,7 @@ func TestIsHeld_NoQuorum(t *testing.T) {
 // IsHeld returns at its deadline.
 func TestIsHeld_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, _ *rig, lock *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, _ *rig.Rig, lock *redlock.Lock) error {
 		_, err := lock.IsHeld(ctx)
 		return err
 	})

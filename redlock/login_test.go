@@ -26,6 +26,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -92,32 +93,32 @@ func returning(password string, err error) login {
 
 // loginPlaces has the places in which a node can log in. Each leads to server, which is a cluster of one member if
 // the name says so.
-var loginPlaces = map[string]func(r *rig, server string, l login) redlock.Node{
-	"address": func(_ *rig, _ string, l login) redlock.Node {
-		return redlock.Node{Host: nodeHost(0), Credentials: l}
+var loginPlaces = map[string]func(r *rig.Rig, server string, l login) redlock.Node{
+	"address": func(_ *rig.Rig, _ string, l login) redlock.Node {
+		return redlock.Node{Host: rig.NodeHost(0), Credentials: l}
 	},
-	"Sentinel": func(r *rig, server string, l login) redlock.Node {
-		r.net.StartSentinel(r.t, "10.0.1.1:26379", server)
+	"Sentinel": func(r *rig.Rig, server string, l login) redlock.Node {
+		r.Net.StartSentinel(r.T, "10.0.1.1:26379", server)
 		return redlock.Node{Sentinels: []string{"10.0.1.1"}, Master: "m", Credentials: l}
 	},
-	"cluster": func(_ *rig, server string, l login) redlock.Node {
+	"cluster": func(_ *rig.Rig, server string, l login) redlock.Node {
 		return redlock.Node{Cluster: []string{server}, Credentials: l}
 	},
-	"client": func(r *rig, _ string, l login) redlock.Node {
-		return redlock.Client(r.newClient(redis.Options{CredentialsProviderContext: l}))
+	"client": func(r *rig.Rig, _ string, l login) redlock.Node {
+		return redlock.Client(r.NewClient(redis.Options{CredentialsProviderContext: l}))
 	},
-	"streaming client": func(r *rig, _ string, l login) redlock.Node {
-		return redlock.Client(r.newClient(redis.Options{StreamingCredentialsProvider: l}))
+	"streaming client": func(r *rig.Rig, _ string, l login) redlock.Node {
+		return redlock.Client(r.NewClient(redis.Options{StreamingCredentialsProvider: l}))
 	},
-	"OnConnect": func(r *rig, _ string, l login) redlock.Node {
-		return redlock.Client(r.newClient(redis.Options{OnConnect: l.onConnect}))
+	"OnConnect": func(r *rig.Rig, _ string, l login) redlock.Node {
+		return redlock.Client(r.NewClient(redis.Options{OnConnect: l.onConnect}))
 	},
-	"cluster client": func(r *rig, server string, l login) redlock.Node {
+	"cluster client": func(r *rig.Rig, server string, l login) redlock.Node {
 		client := redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs: []string{server}, Dialer: r.net.DialContext, Protocol: 2, CredentialsProviderContext: l,
+			Addrs: []string{server}, Dialer: r.Net.DialContext, Protocol: 2, CredentialsProviderContext: l,
 			MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 		})
-		r.t.Cleanup(func() {
+		r.T.Cleanup(func() {
 			_ = client.Close()
 			faketime.Sleep(10 * time.Second) // go-redis does not wait for its reloads
 		})
@@ -126,11 +127,11 @@ var loginPlaces = map[string]func(r *rig, server string, l login) redlock.Node{
 }
 
 // loginServer returns the server for one of loginPlaces.
-func loginServer(r *rig, place string) *fakeredis.Node {
+func loginServer(r *rig.Rig, place string) *fakeredis.Node {
 	if strings.HasPrefix(place, "cluster") {
-		return r.net.StartCluster(r.t, 1).Shards()[0].Master()
+		return r.Net.StartCluster(r.T, 1).Shards()[0].Master()
 	}
-	return r.nodes[0]
+	return r.Nodes[0]
 }
 
 // A loginFailure is a way in which a login fails, and the error that it must give.
@@ -217,7 +218,7 @@ func TestLogin_Fails(t *testing.T) {
 	for place, newNode := range loginPlaces {
 		t.Run(place, func(t *testing.T) {
 			t.Parallel()
-			forEachCase(t, 1, redlock.Config{}, loginFailures, func(t *testing.T, r *rig, c loginFailure) {
+			rig.ForEachCase(t, 1, redlock.Config{}, loginFailures, func(t *testing.T, r *rig.Rig, c loginFailure) {
 				if place == "OnConnect" { // it is not known to fetch credentials
 					c.want = strings.TrimSuffix(c.want, credentialsTime)
 				}
@@ -239,7 +240,7 @@ func TestLogin_Fails(t *testing.T) {
 				})
 				var log strings.Builder
 				logger := slog.New(slog.NewTextHandler(&log, nil))
-				m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}}, redlock.WithLogger(logger))
+				m := r.NewManager(redlock.Config{Nodes: []redlock.Node{node}}, redlock.WithLogger(logger))
 
 				for range 2 { // while it connects, and when it is down
 					_, err := m.TryLock(t.Context(), "a")
@@ -249,7 +250,7 @@ func TestLogin_Fails(t *testing.T) {
 				endOutage()
 				server.OnCommand(nil)
 				faketime.Advance(5 * time.Second)
-				r.mustUnlock(r.mustLock(m, "a"))
+				r.MustUnlock(r.MustLock(m, "a"))
 
 				require.NoError(t, m.Close(t.Context()))
 				// A timeout can have two texts. Any other cause must not vary, or each attempt would be logged.
@@ -305,7 +306,7 @@ func TestLogin_ErrorsAs(t *testing.T) {
 	for place, newNode := range loginPlaces {
 		t.Run(place, func(t *testing.T) {
 			t.Parallel()
-			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+			rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 				reset := &net.OpError{Op: "read", Err: os.NewSyscallError("read", syscall.ECONNRESET)}
 				causes := []error{reset, new(net.DNSError), new(net.AddrError)}
 				if place == "address" { // a client would take it for the server's reply
@@ -315,7 +316,7 @@ func TestLogin_ErrorsAs(t *testing.T) {
 				_, _, failure := failingRequest(inside)(t.Context())
 				around := &loginError{failure}
 				node := newNode(r, loginServer(r, place).Address(), returning("", around))
-				m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
+				m := r.NewManager(redlock.Config{Nodes: []redlock.Node{node}})
 				for range 2 { // while it connects, and when it is down
 					_, err := m.TryLock(t.Context(), "a")
 					require.Equal(t, "the error around the request", require.ErrorAs[*loginError](t, err), around)
@@ -342,7 +343,7 @@ func requireRequestHidden(t *testing.T, err error) {
 		require.Equal(t, fmt.Sprintf("errors.As with a %T", target), errors.As(err, target), false)
 	}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		each(joined.Unwrap(), func(err error) { requireRequestHidden(t, err) })
+		rig.Each(joined.Unwrap(), func(err error) { requireRequestHidden(t, err) })
 	} else if cause := errors.Unwrap(err); cause != nil {
 		requireRequestHidden(t, cause)
 	}
@@ -352,7 +353,7 @@ func requireRequestHidden(t *testing.T, err error) {
 func TestLogin_SilentServer(t *testing.T) {
 	t.Parallel()
 	type silence struct {
-		node func(*rig) redlock.Node
+		node func(*rig.Rig) redlock.Node
 		want string
 	}
 	const (
@@ -361,34 +362,36 @@ func TestLogin_SilentServer(t *testing.T) {
 		clientHint  = " (check the address and the firewall, or use rediss:// or the client's TLSConfig if it requires TLS)"
 	)
 	provider := func() (string, string) { return "", "token" }
-	forEachCase(t, 1, redlock.Config{}, map[string]silence{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]silence{
 		"password": {
-			func(*rig) redlock.Node { return redlock.Node{Host: nodeHost(0), Password: "token"} },
+			func(*rig.Rig) redlock.Node { return redlock.Node{Host: rig.NodeHost(0), Password: "token"} },
 			timeout + addressHint,
 		},
 		"Credentials": {
-			func(*rig) redlock.Node { return redlock.Node{Host: nodeHost(0), Credentials: returning("token", nil)} },
+			func(*rig.Rig) redlock.Node {
+				return redlock.Node{Host: rig.NodeHost(0), Credentials: returning("token", nil)}
+			},
 			timeout + credentialsTime + addressHint,
 		},
 		"Credentials and TLS": {
-			func(*rig) redlock.Node {
-				return redlock.Node{Host: nodeHost(0), TLS: true, Credentials: returning("token", nil)}
+			func(*rig.Rig) redlock.Node {
+				return redlock.Node{Host: rig.NodeHost(0), TLS: true, Credentials: returning("token", nil)}
 			},
 			timeout + credentialsTime + " (perhaps it does not use TLS)",
 		},
 		"client with a password": {
-			func(r *rig) redlock.Node { return redlock.Client(r.newClient(redis.Options{Password: "token"})) },
+			func(r *rig.Rig) redlock.Node { return redlock.Client(r.NewClient(redis.Options{Password: "token"})) },
 			timeout + clientHint,
 		},
 		"embedded client with a provider": {
-			func(r *rig) redlock.Node {
-				return redlock.Client(struct{ *redis.Client }{r.newClient(redis.Options{CredentialsProvider: provider})})
+			func(r *rig.Rig) redlock.Node {
+				return redlock.Client(struct{ *redis.Client }{r.NewClient(redis.Options{CredentialsProvider: provider})})
 			},
 			timeout + credentialsTime + clientHint,
 		},
-	}, func(t *testing.T, r *rig, c silence) {
-		r.nodes[0].Pause()
-		m := r.newManager(redlock.Config{Nodes: []redlock.Node{c.node(r)}})
+	}, func(t *testing.T, r *rig.Rig, c silence) {
+		r.Nodes[0].Pause()
+		m := r.NewManager(redlock.Config{Nodes: []redlock.Node{c.node(r)}})
 		_ = m.Ping(t.Context())
 		faketime.Advance(time.Second)
 		err := require.ErrorAs[*redlock.NodeError](t, m.Ping(t.Context())).Err

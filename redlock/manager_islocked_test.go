@@ -7,17 +7,18 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // IsLocked reports whether a majority has the resource, whoever holds it.
 func TestIsLocked_Majority(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 		requirelock.Locked(t, r.Manager, "a", false)
-		r.setKeys(time.Minute)
+		r.SetKeys(time.Minute)
 		requirelock.Locked(t, r.Manager, "a", false)
-		r.setKeys(time.Minute, time.Minute)
+		r.SetKeys(time.Minute, time.Minute)
 		requirelock.Locked(t, r.Manager, "a", true)
 		requirelock.Locked(t, r.Manager, "b", false)
 	})
@@ -26,9 +27,9 @@ func TestIsLocked_Majority(t *testing.T) {
 // IsLocked fails with ErrNoQuorum only if the missing replies could change the result.
 func TestIsLocked_NoQuorum(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(time.Minute)
-		r.nodes[2].Kill()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(time.Minute)
+		r.Nodes[2].Kill()
 		_, err := r.IsLocked(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		requirelock.Locked(t, r.Manager, "b", false)
@@ -38,7 +39,7 @@ func TestIsLocked_NoQuorum(t *testing.T) {
 // IsLocked returns at its deadline.
 func TestIsLocked_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, r *rig.Rig, _ *redlock.Lock) error {
 		_, err := r.IsLocked(ctx, "a")
 		return err
 	})

@@ -10,27 +10,28 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // Ping succeeds as long as a majority replies.
 func TestPing_Quorum(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.nodes[0].Kill()
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Kill()
 		require.NoError(t, r.Ping(t.Context()))
-		r.nodes[1].Kill()
+		r.Nodes[1].Kill()
 		err := r.Ping(t.Context())
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.ErrorContains(t, err, nodeAddress(0), nodeAddress(1))
+		require.ErrorContains(t, err, rig.NodeAddress(0), rig.NodeAddress(1))
 	})
 }
 
 // Ping reports a misconfigured node even if the others are a majority.
 func TestPing_MisconfiguredMinority(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[1].SetPassword("secret")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[1].SetPassword("secret")
 		requirelock.ConfigError(t, r.Ping(t.Context()), "nodes[1].password")
 	})
 }
@@ -38,7 +39,7 @@ func TestPing_MisconfiguredMinority(t *testing.T) {
 // Ping returns at its deadline.
 func TestPing_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, r *rig.Rig, _ *redlock.Lock) error {
 		return r.Ping(ctx)
 	})
 }
@@ -48,17 +49,17 @@ func TestPing_Deadline(t *testing.T) {
 func TestPing_ClosedConnections(t *testing.T) {
 	t.Parallel()
 	for closed := range 1 << 8 {
-		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+		rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 			var dials atomic.Int32
 			dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 				position := dials.Add(1) - 1
 				if closed&(1<<position) == 0 {
-					return r.net.DialContext(ctx, network, address)
+					return r.Net.DialContext(ctx, network, address)
 				}
 				client, proxy := net.Pipe()
 				return client, proxy.Close()
 			}
-			m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: nodeHost(0), Dialer: dial}}})
+			m := r.NewManager(redlock.Config{Nodes: []redlock.Node{{Host: rig.NodeHost(0), Dialer: dial}}})
 			if bad, misconfigured := errors.AsType[*redlock.ConfigError](m.Ping(t.Context())); misconfigured {
 				t.Errorf("with the connections %08b closed, Ping = %v; want no *ConfigError", closed, bad)
 			}

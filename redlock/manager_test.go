@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -27,22 +28,10 @@ func callAll(ctx context.Context, m *redlock.Manager) map[string]error {
 	}
 }
 
-// allCalls are the calls that need a quorum. The lock is held by the rig's manager.
-var allCalls = map[string]func(*rig, *redlock.Lock) error{
-	"TryLock":     func(r *rig, _ *redlock.Lock) error { _, err := r.TryLock(r.t.Context(), "b"); return err },
-	"Do":          func(r *rig, _ *redlock.Lock) error { return r.Do(r.t.Context(), "b", noWork) },
-	"Extend":      func(r *rig, l *redlock.Lock) error { return l.Extend(r.t.Context(), 0) },
-	"Unlock":      func(r *rig, l *redlock.Lock) error { return l.Unlock(r.t.Context()) },
-	"IsLocked":    func(r *rig, _ *redlock.Lock) error { _, err := r.IsLocked(r.t.Context(), "a"); return err },
-	"Inspect":     func(r *rig, _ *redlock.Lock) error { _, err := r.Inspect(r.t.Context(), "a"); return err },
-	"ForceUnlock": func(r *rig, _ *redlock.Lock) error { return r.ForceUnlock(r.t.Context(), "a") },
-	"Ping":        func(r *rig, _ *redlock.Lock) error { return r.Ping(r.t.Context()) },
-}
-
 // Every call rejects a resource that cannot be a key before it connects.
 func TestManager_InvalidResource(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		for _, resource := range []string{"", strings.Repeat("x", 1025), "redlock:{x}"} {
 			_, tried := r.TryLock(t.Context(), resource)
 			_, asked := r.IsLocked(t.Context(), resource)
@@ -54,42 +43,42 @@ func TestManager_InvalidResource(t *testing.T) {
 				}
 			}
 		}
-		require.Equal(t, "connections", len(r.nodes[0].Conns()), 0)
-		r.mustLock(r.Manager, strings.Repeat("x", 1024))
+		require.Equal(t, "connections", len(r.Nodes[0].Conns()), 0)
+		r.MustLock(r.Manager, strings.Repeat("x", 1024))
 	})
 }
 
 // Every call returns the error of a context that is done, together with the outcome if there is one.
 func TestManager_CanceledContext(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
-		for name, err := range callAll(canceledContext(t), r.Manager) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(0, 0, 0)
+		for name, err := range callAll(rig.CanceledContext(t), r.Manager) {
 			if !errors.Is(err, context.Canceled) || errors.Is(err, redlock.ErrTaken) || errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("%s = %v, want Canceled and no outcome", name, err)
 			}
 		}
 		start := time.Now()
-		_, err := r.Lock(withTimeout(t, time.Second), "a")
+		_, err := r.Lock(rig.WithTimeout(t, time.Second), "a")
 		took := time.Since(start)
 		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrTaken)
 		require.Equal(t, "elapsed time", took, time.Second)
-		each(r.nodes, (*fakeredis.Node).Pause)
-		_, err = r.TryLock(withTimeout(t, 10*time.Millisecond), "b")
+		rig.Each(r.Nodes, (*fakeredis.Node).Pause)
+		_, err = r.TryLock(rig.WithTimeout(t, 10*time.Millisecond), "b")
 		require.ErrorIs(t, err, context.DeadlineExceeded, redlock.ErrNoQuorum)
 	})
 }
 
 // requireDeadline requires that call returns DeadlineExceeded at its deadline while all nodes are
 // silent. The lock is on "a", and is held by the rig's manager.
-func requireDeadline(t *testing.T, call func(ctx context.Context, r *rig, lock *redlock.Lock) error) {
+func requireDeadline(t *testing.T, call func(ctx context.Context, r *rig.Rig, lock *redlock.Lock) error) {
 	t.Helper()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		const deadline = 10 * time.Millisecond
-		lock := r.mustLock(r.Manager, "a")
-		each(r.nodes, (*fakeredis.Node).Pause)
+		lock := r.MustLock(r.Manager, "a")
+		rig.Each(r.Nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
-		require.ErrorIs(t, call(withTimeout(t, deadline), r, lock), context.DeadlineExceeded)
+		require.ErrorIs(t, call(rig.WithTimeout(t, deadline), r, lock), context.DeadlineExceeded)
 		require.Equal(t, "elapsed time", time.Since(start), deadline)
 	})
 }

@@ -14,17 +14,15 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// markSuffix follows the name of a job in that of the mark which requireRun leaves.
-const markSuffix = ":run:key"
-
 // requireRun triggers a job, and requires that it runs if and only if want is set.
 func requireRun(t *testing.T, m *redlock.Manager, name string, want bool) {
 	t.Helper()
-	ran, err := recipes.Job{Manager: m, Name: name}.RunKey(t.Context(), "key", noWork)
+	ran, err := recipes.Job{Manager: m, Name: name}.RunKey(t.Context(), "key", rig.NoWork)
 	require.NoError(t, err)
 	require.Equal(t, "ran "+name, ran, want)
 }
@@ -32,12 +30,12 @@ func requireRun(t *testing.T, m *redlock.Manager, name string, want bool) {
 // meetServer lets m find the server of resource, and write its marks there.
 func meetServer(t *testing.T, m *redlock.Manager, resource string) {
 	t.Helper()
-	require.NoError(t, m.Do(t.Context(), resource, noWork))
+	require.NoError(t, m.Do(t.Context(), resource, rig.NoWork))
 	faketime.Advance(4 * time.Second)
 }
 
 // nameOn returns the name of a job whose key with the given suffix is on shard, and whose lock is not.
-func (c *clusterRig) nameOn(shard *fakeredis.Shard, suffix string) string {
+func nameOn(c *rig.Cluster, shard *fakeredis.Shard, suffix string) string {
 	for i := 0; ; i++ {
 		if name := fmt.Sprint("job", i); c.Owner(name+suffix) == shard && c.Owner(name) != shard {
 			return name
@@ -47,13 +45,13 @@ func (c *clusterRig) nameOn(shard *fakeredis.Shard, suffix string) string {
 
 // runWithRecordApart runs jobs until one has its mark on the home shard, and the record of its release would be on the
 // other. It returns that job's name.
-func (c *clusterRig) runWithRecordApart(m *redlock.Manager) string {
-	c.t.Helper()
+func runWithRecordApart(c *rig.Cluster, m *redlock.Manager) string {
+	c.T.Helper()
 	for i := 0; ; i++ {
 		name := fmt.Sprint("job", i)
-		requireRun(c.t, m, name, true)
-		token := c.home.Master().Get(name + markSuffix)
-		if token != "" && c.Owner(name+markSuffix+":cleared:"+token[:16]) == c.other {
+		requireRun(c.T, m, name, true)
+		token := c.Home.Master().Get(name + rig.MarkSuffix)
+		if token != "" && c.Owner(name+rig.MarkSuffix+":cleared:"+token[:16]) == c.Other {
 			return name
 		}
 	}
@@ -75,12 +73,12 @@ func TestMarks_Released(t *testing.T) {
 	for name, replace := range keptData {
 		for _, nodes := range []int{1, 3} {
 			t.Run(fmt.Sprint(name, ", nodes=", nodes), func(t *testing.T) {
-				onBothTransportsWith(t, nodes, redlock.Config{KeyPrefix: "app:"}, func(t *testing.T, r *rig) {
+				rig.OnBothTransportsWith(t, nodes, redlock.Config{KeyPrefix: "app:"}, func(t *testing.T, r *rig.Rig) {
 					requireRun(t, r.Manager, "job", true)
 					requireRun(t, r.Manager, "other", true)
-					require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
-					each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", "app:other"+markSuffix) })
-					each(r.nodes, replace)
+					require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), "job"+rig.MarkSuffix))
+					rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Do("DEL", "app:other"+rig.MarkSuffix) })
+					rig.Each(r.Nodes, replace)
 					meetServer(t, r.Manager, "a")
 					requireRun(t, r.Manager, "job", true)
 					requireRun(t, r.Manager, "other", false)
@@ -93,11 +91,11 @@ func TestMarks_Released(t *testing.T) {
 // That also holds if the manager finds the new server only with the trigger that follows the release.
 func TestMarks_ReleasedAfterRestart(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 		requireRun(t, r.Manager, "job", true)
-		r.nodes[0].Start()
+		r.Nodes[0].Start()
 		faketime.Advance(20 * time.Second)
-		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+		require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), "job"+rig.MarkSuffix))
 		requireRun(t, r.Manager, "job", true)
 	})
 }
@@ -106,18 +104,18 @@ func TestMarks_ReleasedAfterRestart(t *testing.T) {
 // second run is written back.
 func TestMarks_SecondRun(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 		requireRun(t, r.Manager, "job", true)
-		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
-		for _, restart := range []func(){r.nodes[0].Start, r.nodes[0].StartEmpty} {
+		require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), "job"+rig.MarkSuffix))
+		for _, restart := range []func(){r.Nodes[0].Start, r.Nodes[0].StartEmpty} {
 			restart()
 			meetServer(t, r.Manager, "a")
 		}
 		requireRun(t, r.Manager, "job", true)
 
-		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+		require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), "job"+rig.MarkSuffix))
 		requireRun(t, r.Manager, "job", true)
-		for _, restart := range []func(){r.nodes[0].Start, r.nodes[0].StartEmpty} {
+		for _, restart := range []func(){r.Nodes[0].Start, r.Nodes[0].StartEmpty} {
 			restart()
 			meetServer(t, r.Manager, "a")
 			requireRun(t, r.Manager, "job", false)
@@ -129,24 +127,24 @@ func TestMarks_SecondRun(t *testing.T) {
 // a name are, and neither a lock nor a mark of gocron gets one.
 func TestMarks_Cleared(t *testing.T) {
 	t.Parallel()
-	onBothTransportsWith(t, 3, redlock.Config{KeyPrefix: "app:"}, func(t *testing.T, r *rig) {
-		ctx, node := t.Context(), r.nodes[0]
+	rig.OnBothTransportsWith(t, 3, redlock.Config{KeyPrefix: "app:"}, func(t *testing.T, r *rig.Rig) {
+		ctx, node := t.Context(), r.Nodes[0]
 		requireRun(t, r.Manager, "job", true)
-		_, err := recipes.Once{Manager: r.Manager, Name: "job", Period: time.Hour}.Do(ctx, noWork)
+		_, err := recipes.Once{Manager: r.Manager, Name: "job", Period: time.Hour}.Do(ctx, rig.NoWork)
 		require.NoError(t, err)
 		faketime.Advance(time.Minute)
-		for _, mark := range []string{"job" + markSuffix, "job:period"} {
+		for _, mark := range []string{"job" + rig.MarkSuffix, "job:period"} {
 			token, ttl := node.Get("app:"+mark), node.PTTL("app:"+mark)
 			require.NoError(t, r.ForceUnlock(ctx, mark))
 			cleared := "app:" + mark + ":cleared:" + token[:16]
-			r.requireKeys(cleared, 3)
+			r.RequireKeys(cleared, 3)
 			require.Equal(t, "the token", node.Get(cleared), token)
 			require.Equal(t, "the TTL", node.PTTL(cleared), ttl)
 		}
 		for _, resource := range []string{"a:run:b", "gocron:started:job:a"} {
-			require.NoError(t, r.ForceUnlock(ctx, r.mustLock(r.Manager, resource).Resource()))
+			require.NoError(t, r.ForceUnlock(ctx, r.MustLock(r.Manager, resource).Resource()))
 		}
-		r.mustLock(r.Manager, "a:cleared:0123456789abcdef")
+		r.MustLock(r.Manager, "a:cleared:0123456789abcdef")
 		for _, list := range []func(context.Context, string) (redlock.Listing, error){r.List, r.ListAll} {
 			listing, err := list(ctx, "")
 			require.NoError(t, err)
@@ -178,18 +176,18 @@ func TestMarks_ClearedUnavailable(t *testing.T) {
 	t.Parallel()
 	for name, fault := range clearedFaults {
 		t.Run(name, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				m := c.connected()
-				job := c.runWithRecordApart(m)
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				m := connected(c)
+				job := runWithRecordApart(c, m)
 				faketime.Advance(time.Second)
-				c.other.Master().OnCommand(onCleared(fault))
-				defer c.other.Master().OnCommand(nil)
-				masterLosses["promotion"](c.home)
-				c.timeLock(m, slotTag)
-				require.Equal(t, "the mark is back", c.home.Master().Exists(job+markSuffix), true)
+				c.Other.Master().OnCommand(onCleared(fault))
+				defer c.Other.Master().OnCommand(nil)
+				masterLosses["promotion"](c.Home)
+				c.TimeLock(m, rig.SlotTag)
+				require.Equal(t, "the mark is back", c.Home.Master().Exists(job+rig.MarkSuffix), true)
 
-				require.NoError(t, m.ForceUnlock(withTimeout(t, time.Second/2), job+markSuffix))
-				require.Equal(t, "the mark is left", c.home.Master().Exists(job+markSuffix), false)
+				require.NoError(t, m.ForceUnlock(rig.WithTimeout(t, time.Second/2), job+rig.MarkSuffix))
+				require.Equal(t, "the mark is left", c.Home.Master().Exists(job+rig.MarkSuffix), false)
 			})
 		})
 	}
@@ -200,20 +198,20 @@ func TestMarks_ClearedUnavailable(t *testing.T) {
 func TestMarks_Resharding(t *testing.T) {
 	t.Parallel()
 	for _, young := range []bool{false, true} {
-		for _, moved := range []string{slotTag, otherTag} {
+		for _, moved := range []string{rig.SlotTag, rig.OtherTag} {
 			t.Run(fmt.Sprint("young=", young, ", moved=", moved), func(t *testing.T) {
-				onClusters(t, func(t *testing.T, c *clusterRig) {
-					const job = slotTag + "job"
-					m := c.connected()
+				rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+					const job = rig.SlotTag + "job"
+					m := connected(c)
 					requireRun(t, m, job, true)
-					c.mustLock(m, moved+"held", redlock.WithAutoRenew())
+					c.MustLock(m, moved+"held", redlock.WithAutoRenew())
 					target := c.Shards()[1]
 					if young {
-						require.NoError(t, c.newManager().ForceUnlock(t.Context(), job+markSuffix))
-						target = c.addShard()
+						require.NoError(t, c.NewManager().ForceUnlock(t.Context(), job+rig.MarkSuffix))
+						target = c.AddShard()
 						target.Master().StartEmpty()
 					} else {
-						c.home.Master().Do("DEL", job+markSuffix)
+						c.Home.Master().Do("DEL", job+rig.MarkSuffix)
 					}
 					c.Migrate(moved, target).Finish()
 					meetServer(t, m, moved)
@@ -240,33 +238,33 @@ func TestMarks_NotStarted(t *testing.T) {
 		"denied":        {time.Minute, true, redlock.ErrNoQuorum, "NOPERM"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onClusters(t, func(t *testing.T, c *clusterRig) {
-				job := c.nameOn(c.home, ":period")
-				first := recipes.Once{Manager: c.connected(), Name: job, Period: time.Hour}
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				job := nameOn(c, c.Home, ":period")
+				first := recipes.Once{Manager: connected(c), Name: job, Period: time.Hour}
 				second := first
-				second.Manager = c.connected()
+				second.Manager = connected(c)
 				faketime.Advance(time.Minute)
 				c.Owner(job).Failover()
 				ended := make(chan error)
 				go func() {
-					_, err := first.Do(withTimeout(t, end.timeout), notStarted)
+					_, err := first.Do(rig.WithTimeout(t, end.timeout), notStarted)
 					ended <- err
 				}()
 				faketime.Advance(time.Second / 2)
-				ran, err := second.Do(t.Context(), noWork)
+				ran, err := second.Do(t.Context(), rig.NoWork)
 				require.NoError(t, err)
 				require.Equal(t, "ran during the wait", ran, false)
 				if end.denied {
-					c.Owner(job).Master().OnCommand(denyKey(job))
+					c.Owner(job).Master().OnCommand(rig.DenyKey(job))
 				}
 				err = <-ended
 				require.ErrorIs(t, err, end.want)
 				require.ErrorContains(t, err, end.cause)
 				c.Owner(job).Master().OnCommand(nil)
 				meetServer(t, second.Manager, job)
-				c.home.Failover()
-				meetServer(t, second.Manager, slotTag)
-				ran, err = second.Do(t.Context(), noWork)
+				c.Home.Failover()
+				meetServer(t, second.Manager, rig.SlotTag)
+				ran, err = second.Do(t.Context(), rig.NoWork)
 				require.NoError(t, err)
 				require.Equal(t, "ran", ran, true)
 			})
@@ -278,48 +276,48 @@ func TestMarks_NotStarted(t *testing.T) {
 // mark was written back.
 func TestMarks_OtherShard(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.connected()
-		for _, job := range []string{slotTag, otherTag} {
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := connected(c)
+		for _, job := range []string{rig.SlotTag, rig.OtherTag} {
 			requireRun(t, m, job, true)
-			c.Owner(job).Master().Do("DEL", job+markSuffix)
+			c.Owner(job).Master().Do("DEL", job+rig.MarkSuffix)
 		}
 		faketime.Advance(time.Minute)
-		c.other.Failover()
-		meetServer(t, m, otherTag)
-		requireRun(t, m, otherTag, false)
-		requireRun(t, m, slotTag, true)
+		c.Other.Failover()
+		meetServer(t, m, rig.OtherTag)
+		requireRun(t, m, rig.OtherTag, false)
+		requireRun(t, m, rig.SlotTag, true)
 	})
 }
 
 // A new master gets its marks even if the only call that has met it was redirected, and did not wait.
 func TestMarks_MetByRedirect(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.connected()
-		requireRun(t, m, slotTag+"job", true)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := connected(c)
+		requireRun(t, m, rig.SlotTag+"job", true)
 		faketime.Advance(time.Minute)
-		masterLosses["promotion"](c.home)
-		require.ErrorIs(t, m.Do(withTimeout(t, time.Second), slotTag, noWork), redlock.ErrNoQuorum)
-		require.Equal(t, "the mark is back", c.home.Master().Exists(slotTag+"job"+markSuffix), true)
+		masterLosses["promotion"](c.Home)
+		require.ErrorIs(t, m.Do(rig.WithTimeout(t, time.Second), rig.SlotTag, rig.NoWork), redlock.ErrNoQuorum)
+		require.Equal(t, "the mark is back", c.Home.Master().Exists(rig.SlotTag+"job"+rig.MarkSuffix), true)
 	})
 }
 
 // A promoted master gets its marks even while the slot map cannot be reloaded.
 func TestMarks_StaleSlotMap(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.connected()
-		requireRun(t, m, slotTag+"job", true)
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := connected(c)
+		requireRun(t, m, rig.SlotTag+"job", true)
 		faketime.Advance(time.Minute)
 		for _, shard := range c.Shards() {
 			for _, n := range []*fakeredis.Node{shard.Master(), shard.Replica()} {
-				n.OnCommand(when("CLUSTER", fakeredis.Action{Reply: "-ERR try again\r\n"}))
+				n.OnCommand(rig.When("CLUSTER", fakeredis.Action{Reply: "-ERR try again\r\n"}))
 				time.AfterFunc(4*time.Second, func() { n.OnCommand(nil) })
 			}
 		}
-		masterLosses["promotion"](c.home)
-		requireRun(t, m, slotTag+"job", false)
+		masterLosses["promotion"](c.Home)
+		requireRun(t, m, rig.SlotTag+"job", false)
 	})
 }
 
@@ -331,30 +329,30 @@ func TestMarks_Stall(t *testing.T) {
 		return slices.ContainsFunc(c.Args, func(arg string) bool { return strings.HasSuffix(arg, " (mark)") })
 	}
 	for name, stallsAt := range map[string]func(fakeredis.Command) bool{
-		"first command": func(c fakeredis.Command) bool { return strings.Contains(fmt.Sprint(c.Args), markSuffix) },
+		"first command": func(c fakeredis.Command) bool { return strings.Contains(fmt.Sprint(c.Args), rig.MarkSuffix) },
 		"first write":   isWrite,
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 				for i := range jobs {
 					requireRun(t, r.Manager, fmt.Sprint(i), true)
 				}
 				var stalled atomic.Bool
 				var writes atomic.Int64
-				r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+				r.Nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 					if stallsAt(c) && !stalled.Swap(true) {
-						r.nodes[0].Stall(true)
-						time.AfterFunc(stall, func() { r.nodes[0].Stall(false) })
+						r.Nodes[0].Stall(true)
+						time.AfterFunc(stall, func() { r.Nodes[0].Stall(false) })
 					}
 					if isWrite(c) {
 						writes.Add(1)
 					}
 					return a
 				})
-				r.nodes[0].StartEmpty()
+				r.Nodes[0].StartEmpty()
 				meetServer(t, r.Manager, "a")
 				require.Equal(t, "stalled", stalled.Load(), true)
-				require.Equal(t, "marks", len(r.nodes[0].Keys()), jobs)
+				require.Equal(t, "marks", len(r.Nodes[0].Keys()), jobs)
 				require.Equal(t, "writes", writes.Load(), jobs)
 			})
 		})
@@ -364,14 +362,14 @@ func TestMarks_Stall(t *testing.T) {
 // The log has one line for each server that has lacked marks.
 func TestMarks_Log(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 		var log bytes.Buffer
-		m := r.newManager(r.config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
+		m := r.NewManager(r.Config, redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
 		for _, job := range []string{"a", "b", "c", "d", "e"} {
 			requireRun(t, m, job, true)
 		}
-		r.nodes[0].StartEmpty()
-		r.nodes[1].Start()
+		r.Nodes[0].StartEmpty()
+		r.Nodes[1].Start()
 		meetServer(t, m, "a")
 		require.NoError(t, m.Close(t.Context()))
 		require.Equal(t, "lines in "+log.String(), strings.Count(log.String(), "lacked the marks"), 1)
@@ -386,26 +384,26 @@ func TestMarks_ReleasedOnQuorum(t *testing.T) {
 	t.Parallel()
 	for _, silence := range []time.Duration{0, 40 * time.Second} {
 		t.Run(fmt.Sprint("silence=", silence), func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 				requireRun(t, r.Manager, "job", true)
-				require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), "job"+markSuffix))
+				require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), "job"+rig.MarkSuffix))
 				if silence > 0 {
-					r.nodes[2].OnCommand(onCleared(clearedFaults["refused"]))
+					r.Nodes[2].OnCommand(onCleared(clearedFaults["refused"]))
 				}
-				r.nodes[0].StartEmpty()
+				r.Nodes[0].StartEmpty()
 				if silence > 0 {
-					r.nodes[1].FlushAll()
+					r.Nodes[1].FlushAll()
 				}
 				meetServer(t, r.Manager, "a")
-				r.nodes[1].StartEmpty()
+				r.Nodes[1].StartEmpty()
 				meetServer(t, r.Manager, "a")
 				if silence > 0 {
-					r.requireKeys("job"+markSuffix, 2)
+					r.RequireKeys("job"+rig.MarkSuffix, 2)
 					faketime.Advance(silence)
-					r.nodes[2].OnCommand(nil)
+					r.Nodes[2].OnCommand(nil)
 					faketime.Advance(2 * time.Second)
 				}
-				r.requireKeys("job"+markSuffix, 0)
+				r.RequireKeys("job"+rig.MarkSuffix, 0)
 				requireRun(t, r.Manager, "job", true)
 			})
 		})
@@ -415,15 +413,15 @@ func TestMarks_ReleasedOnQuorum(t *testing.T) {
 // A released mark does not come back while the masters of a cluster restart one after the other with their data.
 func TestMarks_ReleasedOnCluster(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		m := c.connected()
-		job := c.runWithRecordApart(m)
-		require.NoError(t, c.newManager().ForceUnlock(t.Context(), job+markSuffix))
-		c.other.Master().Kill()
-		c.home.Master().Start()
-		meetServer(t, m, slotTag)
-		require.Equal(t, "the mark is back without its record", c.home.Master().Exists(job+markSuffix), true)
-		c.other.Master().Start()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		m := connected(c)
+		job := runWithRecordApart(c, m)
+		require.NoError(t, c.NewManager().ForceUnlock(t.Context(), job+rig.MarkSuffix))
+		c.Other.Master().Kill()
+		c.Home.Master().Start()
+		meetServer(t, m, rig.SlotTag)
+		require.Equal(t, "the mark is back without its record", c.Home.Master().Exists(job+rig.MarkSuffix), true)
+		c.Other.Master().Start()
 		faketime.Advance(5 * time.Second)
 		requireRun(t, m, job, true)
 	})
@@ -432,11 +430,11 @@ func TestMarks_ReleasedOnCluster(t *testing.T) {
 // A manager also removes a released mark that another has written back before it exited.
 func TestMarks_WrittenByOther(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		const key = "job" + markSuffix
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		const key = "job" + rig.MarkSuffix
 		requireRun(t, r.Manager, "job", true)
-		node, token := r.nodes[0], r.nodes[0].Get(key)
-		require.NoError(t, r.newManager(r.config).ForceUnlock(t.Context(), key))
+		node, token := r.Nodes[0], r.Nodes[0].Get(key)
+		require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), key))
 		node.OnCommand(onCleared(clearedFaults["refused"]))
 		node.Set(key, token, time.Hour)
 		node.Start()
@@ -454,16 +452,16 @@ func TestMarks_DeadNode(t *testing.T) {
 		"dead": (*fakeredis.Node).Kill, "frozen": (*fakeredis.Node).Pause,
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransports(t, 3, func(t *testing.T, r *rig) {
+			rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 				requireRun(t, r.Manager, "job", true)
-				fault(r.nodes[2])
-				each(r.nodes[:2], (*fakeredis.Node).StartEmpty)
+				fault(r.Nodes[2])
+				rig.Each(r.Nodes[:2], (*fakeredis.Node).StartEmpty)
 				requireRun(t, r.Manager, "job", false)
 				faketime.Advance(2 * time.Minute)
-				r.requireKeys("job"+markSuffix, 3)
-				r.clearFaults(2)
+				r.RequireKeys("job"+rig.MarkSuffix, 3)
+				r.ClearFaults(2)
 				faketime.Advance(time.Minute)
-				requireRun(t, r.newManager(r.config), "job", false)
+				requireRun(t, r.NewManager(r.Config), "job", false)
 			})
 		})
 	}

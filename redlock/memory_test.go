@@ -14,6 +14,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -34,9 +35,9 @@ func newStubManager(t *testing.T, n int, pair func() (ours, theirs net.Conn, err
 	}
 	var cfg redlock.Config
 	for i := range n {
-		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeAddress(i), Dialer: dial, ConnectTimeout: require.Deadline})
+		cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: rig.NodeAddress(i), Dialer: dial, ConnectTimeout: require.Deadline})
 	}
-	m := newPatientManager(t, cfg)
+	m := rig.NewPatientManager(t, cfg)
 	require.NoError(t, m.Ping(t.Context()))
 	return m
 }
@@ -116,8 +117,8 @@ func TestMemory_RenewedLock(t *testing.T) {
 // A lock does not keep the contexts whose parent is done.
 func TestMemory_Contexts(t *testing.T) {
 	const contexts = 10000
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		before := heapInUse()
 		for range contexts {
 			parent, cancel := context.WithCancel(t.Context())

@@ -13,10 +13,11 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-// miniredisNode returns a node for server. Like newPatientManager, it waits for a slow machine.
+// miniredisNode returns a node for server. Like rig.NewPatientManager, it waits for a slow machine.
 func miniredisNode(server *miniredis.Miniredis) redlock.Node {
 	return redlock.Node{Host: server.Addr(), ConnectTimeout: require.Deadline}
 }
@@ -36,7 +37,7 @@ func onMiniredis(t *testing.T, cfg redlock.Config, test func(*testing.T, *minire
 				t.Cleanup(func() { _ = client.Close() })
 				cfg.Nodes[0] = redlock.Client(client)
 			}
-			test(t, server, newPatientManager(t, cfg))
+			test(t, server, rig.NewPatientManager(t, cfg))
 		})
 	}
 }
@@ -45,13 +46,13 @@ func onMiniredis(t *testing.T, cfg redlock.Config, test func(*testing.T, *minire
 func TestMiniredis_Queue(t *testing.T) {
 	t.Parallel()
 	cfg := redlock.Config{Nodes: []redlock.Node{miniredisNode(miniredis.RunT(t))}}
-	holder, waiter := newPatientManager(t, cfg), newPatientManager(t, cfg)
+	holder, waiter := rig.NewPatientManager(t, cfg), rig.NewPatientManager(t, cfg)
 	ctx := t.Context()
 	for _, opts := range [][]redlock.LockOption{nil, {redlock.WithPermits(1)}} {
 		lock, err := holder.Lock(ctx, "a", opts...)
 		require.NoError(t, err)
 		done := make(chan error, 1)
-		go func() { done <- waiter.Do(ctx, "a", noWork, opts...) }()
+		go func() { done <- waiter.Do(ctx, "a", rig.NoWork, opts...) }()
 		require.Eventually(t, func() error {
 			if state, err := holder.Inspect(ctx, "a"); state.Waiting != 1 {
 				return fmt.Errorf("Inspect = %v, %v; want a waiter", state, err)
@@ -67,7 +68,7 @@ func TestMiniredis_Queue(t *testing.T) {
 func TestMiniredis_FastForward(t *testing.T) {
 	t.Parallel()
 	server := miniredis.RunT(t)
-	m := newPatientManager(t, redlock.Config{Nodes: []redlock.Node{miniredisNode(server)}})
+	m := rig.NewPatientManager(t, redlock.Config{Nodes: []redlock.Node{miniredisNode(server)}})
 	for range 2 {
 		_, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour), redlock.WithWait(require.Deadline))
 		require.NoError(t, err)
@@ -124,9 +125,9 @@ func TestMiniredis_Do(t *testing.T) {
 	t.Parallel()
 	cfg := redlock.Config{RenewInterval: 20 * time.Millisecond}
 	onMiniredis(t, cfg, func(t *testing.T, server *miniredis.Miniredis, m *redlock.Manager) {
-		require.NoError(t, m.Do(t.Context(), "a", noWork))
+		require.NoError(t, m.Do(t.Context(), "a", rig.NoWork))
 		require.Equal(t, "EXISTS a after Do", server.Exists("a"), false)
-		err := m.Do(withTimeout(t, require.Deadline), "a", func(ctx context.Context, _ *redlock.Lock) error {
+		err := m.Do(rig.WithTimeout(t, require.Deadline), "a", func(ctx context.Context, _ *redlock.Lock) error {
 			server.FastForward(2 * time.Hour)
 			<-ctx.Done()
 			require.ErrorIs(t, context.Cause(ctx), redlock.ErrLost)
@@ -164,7 +165,7 @@ func TestMiniredis_HolderClock(t *testing.T) {
 func TestMiniredis_ServerClock(t *testing.T) {
 	t.Parallel()
 	server := miniredis.RunT(t)
-	m := newPatientManager(t, redlock.Config{Nodes: []redlock.Node{miniredisNode(server)}})
+	m := rig.NewPatientManager(t, redlock.Config{Nodes: []redlock.Node{miniredisNode(server)}})
 	lock, err := m.Lock(t.Context(), "a", redlock.WithTTL(time.Hour))
 	require.NoError(t, errors.Join(err, lock.Detach()))
 	server.SetTTL("a", time.Nanosecond)
@@ -192,7 +193,7 @@ func TestMiniredis_Settings(t *testing.T) {
 		"RestartGuard": {redlock.Config{Nodes: []redlock.Node{node(0)}, RestartGuard: time.Hour}, redlock.ErrNoQuorum},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := newPatientManager(t, c.cfg).TryLock(t.Context(), "a")
+			_, err := rig.NewPatientManager(t, c.cfg).TryLock(t.Context(), "a")
 			require.ErrorIs(t, err, c.want)
 		})
 	}
@@ -227,7 +228,7 @@ func TestMiniredis_Shared(t *testing.T) {
 		requirelock.Taken(t, m, "a")
 		server.FastForward(2 * time.Hour)
 		require.Equal(t, "keys", len(server.Keys()), 0)
-		require.NoError(t, m.Do(ctx, "a", noWork))
+		require.NoError(t, m.Do(ctx, "a", rig.NoWork))
 		require.ErrorIs(t, second.Err(), redlock.ErrLost)
 	})
 }

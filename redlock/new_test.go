@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -19,8 +20,8 @@ import (
 func TestNew_Defaults(t *testing.T) {
 	t.Parallel()
 	host, _ := os.Hostname()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		require.Equal(t, "TTL", lock.TTL(), 10*time.Second)
 		require.Equal(t, "Remaining", lock.Remaining(), 9898*time.Millisecond)
 		state, err := r.Inspect(t.Context(), "a")
@@ -142,11 +143,11 @@ func TestNew_InvalidCluster(t *testing.T) {
 func TestNew_KeySettings(t *testing.T) {
 	t.Parallel()
 	cfg := redlock.Config{KeyPrefix: "app:", TTL: time.Minute, Owner: "billing"}
-	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 1, cfg, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		require.Equal(t, "Resource", lock.Resource(), "a")
-		require.Equal(t, "PTTL app:a", r.nodes[0].PTTL("app:a"), time.Minute)
-		_, owner, _ := strings.Cut(r.nodes[0].Get("app:a"), "@")
+		require.Equal(t, "PTTL app:a", r.Nodes[0].PTTL("app:a"), time.Minute)
+		_, owner, _ := strings.Cut(r.Nodes[0].Get("app:a"), "@")
 		require.Equal(t, "owner in the token", owner, "billing")
 	})
 }

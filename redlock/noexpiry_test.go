@@ -13,6 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -51,26 +52,26 @@ func TestNoExpiry_ConnectionReset(t *testing.T) {
 	const scripts = 4 // acquire, persist, retire and release
 	for k := 1; k <= scripts; k++ {
 		for _, executed := range []bool{false, true} {
-			test := func(t *testing.T, r *rig) {
-				r.mustUnlock(r.mustLock(r.Manager, "a"))
-				happened := resetAt(r.nodes[0], k, executed)
+			test := func(t *testing.T, r *rig.Rig) {
+				r.MustUnlock(r.MustLock(r.Manager, "a"))
+				happened := resetAt(r.Nodes[0], k, executed)
 				ran := false
 				_ = r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
 					ran = true
 					return nil
-				}, jobToken, redlock.WithNoExpiry())
+				}, rig.JobToken, redlock.WithNoExpiry())
 				if !happened() {
 					t.Fatal("no connection was reset")
 				}
 				faketime.Advance(time.Second)
-				if r.nodes[0].Exists("a") && (ran || r.nodes[0].PTTL("a") <= 0) {
-					t.Errorf("the key is left with the TTL %v", r.nodes[0].PTTL("a"))
+				if r.Nodes[0].Exists("a") && (ran || r.Nodes[0].PTTL("a") <= 0) {
+					t.Errorf("the key is left with the TTL %v", r.Nodes[0].PTTL("a"))
 				}
 				faketime.Advance(10 * time.Second) // the key of an acquire without a reply expires
 			}
 			t.Run(fmt.Sprint(k, "/", executed), func(t *testing.T) {
-				onBothTransports(t, 1, test)
-				bubble(t, 1, shortTimeout, test)
+				rig.OnBothTransports(t, 1, test)
+				rig.Bubble(t, 1, rig.ShortTimeout, test)
 			})
 		}
 	}
@@ -86,9 +87,9 @@ func TestNoExpiry_Outage(t *testing.T) {
 	} {
 		for _, outage := range []time.Duration{time.Second, 3 * time.Second} {
 			t.Run(fmt.Sprint(name, "/", outage), func(t *testing.T) {
-				onBothTransports(t, 1, func(t *testing.T, r *rig) {
-					n := r.nodes[0]
-					r.connect()
+				rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+					n := r.Nodes[0]
+					r.Connect()
 					n.SetDelay(0, 10*time.Millisecond)
 					var faults sync.WaitGroup
 					faults.Go(func() {
@@ -103,7 +104,7 @@ func TestNoExpiry_Outage(t *testing.T) {
 						faketime.Sleep(outage)
 						heal()
 					})
-					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, permanentJob...)
+					err := r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error { return nil }, rig.PermanentJob...)
 					faults.Wait()
 					faketime.Advance(20 * time.Second)
 					if n.Exists("a") {
@@ -120,15 +121,16 @@ func TestNoExpiry_CanceledAcquire(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []time.Duration{time.Millisecond, 150 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
-			onBothTransports(t, 1, func(t *testing.T, r *rig) {
-				r.connect()
-				r.nodes[0].SetDelay(0, delay)
-				if _, err := r.TryLock(withTimeout(t, delay*3/2), "a", permanentJob...); err == nil || r.nodes[0].PTTL("a") > 0 {
-					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.nodes[0].PTTL("a"))
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+				r.Connect()
+				r.Nodes[0].SetDelay(0, delay)
+				ctx := rig.WithTimeout(t, delay*3/2)
+				if _, err := r.TryLock(ctx, "a", rig.PermanentJob...); err == nil || r.Nodes[0].PTTL("a") > 0 {
+					t.Fatalf("setup: TryLock = %v, and the key has the TTL %v", err, r.Nodes[0].PTTL("a"))
 				}
 				faketime.Advance(time.Second)
-				r.requireExecuted("a", 1)
-				r.requireKeys("a", 0)
+				r.RequireExecuted("a", 1)
+				r.RequireKeys("a", 0)
 			})
 		})
 	}
@@ -139,22 +141,22 @@ func TestNoExpiry_SparesNextUser(t *testing.T) {
 	t.Parallel()
 	for k := 1; k <= 3; k++ {
 		t.Run(fmt.Sprint(k), func(t *testing.T) {
-			bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-				host := r.net.NewHost()
-				host.Path(r.nodes[0]).SetDelay(50*time.Millisecond, 50*time.Millisecond)
-				m := r.newManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: host.DialContext}}})
-				lock := r.mustLock(m, "a", jobToken, redlock.WithNoExpiry())
-				resetAt(r.nodes[0], k, true)
+			rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+				host := r.Net.NewHost()
+				host.Path(r.Nodes[0]).SetDelay(50*time.Millisecond, 50*time.Millisecond)
+				m := r.NewManager(redlock.Config{Nodes: []redlock.Node{{Host: "10.0.0.1", Dialer: host.DialContext}}})
+				lock := r.MustLock(m, "a", rig.JobToken, redlock.WithNoExpiry())
+				resetAt(r.Nodes[0], k, true)
 				released := make(chan error, 1)
 				go func() { released <- lock.Unlock(t.Context()) }()
-				for start := time.Now(); r.nodes[0].Exists("a"); {
+				for start := time.Now(); r.Nodes[0].Exists("a"); {
 					require.Between(t, "time until the key is deleted", time.Since(start), 0, require.Deadline)
 					faketime.Sleep(time.Millisecond)
 				}
-				r.nodes[0].Set("a", "job", 0)
+				r.Nodes[0].Set("a", "job", 0)
 				require.NoError(t, <-released)
 				faketime.Advance(time.Minute)
-				r.requireKeys("a", 1)
+				r.RequireKeys("a", 1)
 			})
 		})
 	}
@@ -163,50 +165,50 @@ func TestNoExpiry_SparesNextUser(t *testing.T) {
 // The retries of a failed Unlock stop when the manager takes the lock over, and so spare its next user.
 func TestNoExpiry_Takeover(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanentJob...)
-		firstScript(r.nodes[0], fakeredis.Action{Reply: "-BUSY Redis is busy running a script\r\n"})
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		first := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		firstScript(r.Nodes[0], fakeredis.Action{Reply: "-BUSY Redis is busy running a script\r\n"})
 		if first.Unlock(t.Context()) == nil {
 			t.Fatal("setup: Unlock succeeded")
 		}
-		r.mustUnlock(r.mustLock(r.Manager, "a", permanentJob...))
-		next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken)
+		r.MustUnlock(r.MustLock(r.Manager, "a", rig.PermanentJob...))
+		next := r.MustLock(r.NewManager(redlock.Config{}), "a", rig.JobToken)
 		faketime.Advance(time.Second)
-		r.mustUnlock(next)
+		r.MustUnlock(next)
 	})
 }
 
 // The token's next user cannot acquire while a delayed release may still reach its key.
 func TestNoExpiry_DelayedRelease(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanentJob...)
-		firstScript(r.nodes[0], fakeredis.Action{Delay: 2500 * time.Millisecond})
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		first := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		firstScript(r.Nodes[0], fakeredis.Action{Delay: 2500 * time.Millisecond})
 		_ = first.Unlock(t.Context())
-		next := <-r.lockAsync(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
+		next := <-r.LockAsync(r.NewManager(redlock.Config{}), "a", rig.JobToken, redlock.WithTTL(time.Minute))
 		faketime.Advance(20 * time.Second)
-		r.mustUnlock(next)
+		r.MustUnlock(next)
 	})
 }
 
 // Successive uses of a token do not leave keys without expiry that add up to a majority.
 func TestNoExpiry_Leftovers(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanentJob...)
-		r.nodes[0].Kill()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		first := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		r.Nodes[0].Kill()
 		faketime.Advance(time.Second)
-		r.mustUnlock(first)
-		second := r.mustLock(r.Manager, "a", permanentJob...)
-		r.nodes[1].Kill()
+		r.MustUnlock(first)
+		second := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		r.Nodes[1].Kill()
 		faketime.Advance(time.Second)
 		if second.Unlock(t.Context()) == nil {
 			t.Error("Unlock succeeded although two nodes have the key")
 		}
-		r.nodes[0].Start()
-		r.nodes[1].Start()
+		r.Nodes[0].Start()
+		r.Nodes[1].Start()
 		faketime.Advance(10 * time.Second)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
@@ -214,68 +216,68 @@ func TestNoExpiry_Leftovers(t *testing.T) {
 // Unlock.
 func TestNoExpiry_Persisted(t *testing.T) {
 	t.Parallel()
-	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		r.nodes[3].Set("a", "thief", time.Second)
-		r.nodes[4].SetDelay(50*time.Millisecond, 0)
-		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
+	rig.Bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		r.Nodes[3].Set("a", "thief", time.Second)
+		r.Nodes[4].SetDelay(50*time.Millisecond, 0)
+		lock := r.MustLock(r.Manager, "a", redlock.WithNoExpiry())
 		requireNoExpiry(t, lock)
 		faketime.Advance(2 * time.Minute)
-		for i, node := range r.nodes {
+		for i, node := range r.Nodes {
 			require.Equal(t, fmt.Sprint("PTTL on node ", i), node.PTTL("a"), -1)
 		}
 		require.ErrorIs(t, lock.Extend(t.Context(), 0), redlock.ErrNoExpiry)
 		require.Equal(t, "Valid", lock.Valid(), true)
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		faketime.Advance(time.Second)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // If no majority removes the expiry, the acquire fails and its keys are released.
 func TestNoExpiry_PersistDenied(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		each(r.nodes[:2], func(node *fakeredis.Node) { node.Deny("persist") })
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		rig.Each(r.Nodes[:2], func(node *fakeredis.Node) { node.Deny("persist") })
 		_, err := r.Lock(t.Context(), "a", redlock.WithNoExpiry())
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		faketime.Advance(cleanupTime)
-		r.requireExecuted("a", 3)
-		r.requireKeys("a", 0)
+		faketime.Advance(rig.CleanupTime)
+		r.RequireExecuted("a", 3)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // A key without expiry is released however long its node is down.
 func TestNoExpiry_LongOutage(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
+	rig.ForEachCase(t, 3, redlock.Config{TTL: time.Second}, map[string][]redlock.LockOption{
 		"random token": {redlock.WithNoExpiry()}, "chosen token": {redlock.WithNoExpiry(), redlock.WithToken("mine")},
-	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		lock := r.mustLock(r.Manager, "a", opts...)
+	}, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		lock := r.MustLock(r.Manager, "a", opts...)
 		faketime.Advance(time.Second) // every node keeps it without expiry when it was confirmed
-		r.nodes[0].Kill()
+		r.Nodes[0].Kill()
 		faketime.Advance(time.Second) // the release cannot even be sent
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 		faketime.Advance(5 * time.Minute)
-		r.requireKeys("a", 1)
-		r.nodes[0].Start()
-		faketime.Advance(cleanupTime)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 1)
+		r.Nodes[0].Start()
+		faketime.Advance(rig.CleanupTime)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // A lock without expiry also works through go-redis clients.
 func TestNoExpiry_Client(t *testing.T) {
 	t.Parallel()
-	onClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
+	rig.OnClients(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithNoExpiry())
 		faketime.Advance(time.Minute)
-		each(r.nodes, func(node *fakeredis.Node) {
+		rig.Each(r.Nodes, func(node *fakeredis.Node) {
 			require.Equal(t, "PTTL", node.PTTL("a"), -1)
 			require.NoError(t, lock.Err())
 		})
-		r.mustUnlock(lock)
-		r.requireKeys("a", 0)
+		r.MustUnlock(lock)
+		r.RequireKeys("a", 0)
 	})
 }
 
@@ -283,55 +285,55 @@ func TestNoExpiry_Client(t *testing.T) {
 // release.
 func TestNoExpiry_EarlierUseOfToken(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		refuse := func(line string) {
-			r.nodes[2].FailWith("set", line)
-			r.nodes[2].FailWith("del", line)
+			r.Nodes[2].FailWith("set", line)
+			r.Nodes[2].FailWith("del", line)
 		}
-		first := r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithNoExpiry())
+		first := r.MustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithNoExpiry())
 		refuse("LOADING Redis is loading the dataset in memory")
-		r.mustUnlock(first)
-		r.mustUnlock(r.mustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)))
+		r.MustUnlock(first)
+		r.MustUnlock(r.MustLock(r.Manager, "a", redlock.WithToken("mine"), redlock.WithTTL(2*time.Second)))
 		faketime.Advance(10 * time.Second)
 		refuse("")
-		faketime.Advance(cleanupTime)
-		r.requireKeys("a", 0)
+		faketime.Advance(rig.CleanupTime)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Using a token again and again while a node is down accumulates neither goroutines nor work.
 func TestNoExpiry_ReuseWhileDown(t *testing.T) {
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanentJob...)
-		r.nodes[2].Kill()
-		r.mustUnlock(first)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		first := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		r.Nodes[2].Kill()
+		r.MustUnlock(first)
 		goroutines := runtime.NumGoroutine()
 		for range 100 {
-			r.mustUnlock(r.mustLock(r.Manager, "a", permanentJob...))
+			r.MustUnlock(r.MustLock(r.Manager, "a", rig.PermanentJob...))
 		}
 		require.Between(t, "new goroutines", runtime.NumGoroutine()-goroutines, -5, 5)
 
-		before := r.commandCount()
-		r.nodes[2].Start()
-		faketime.Advance(cleanupTime)
-		r.requireKeys("a", 0)
-		require.Between(t, "commands for the cleanup", r.commandCount()-before, 1, 10)
+		before := r.CommandCount()
+		r.Nodes[2].Start()
+		faketime.Advance(rig.CleanupTime)
+		r.RequireKeys("a", 0)
+		require.Between(t, "commands for the cleanup", r.CommandCount()-before, 1, 10)
 	})
 }
 
 // A key without expiry is removed from a node that returns while the token's next user holds the lock.
 func TestNoExpiry_OutlastsNextUser(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		first := r.mustLock(r.Manager, "a", permanentJob...)
-		r.nodes[2].Kill()
-		r.mustUnlock(first)
-		next := r.mustLock(r.newManager(redlock.Config{}), "a", jobToken, redlock.WithTTL(time.Minute))
-		r.nodes[2].Start()
-		faketime.Advance(2 * cleanupTime)
-		r.mustUnlock(next)
-		faketime.Advance(2 * cleanupTime)
-		r.requireKeys("a", 0)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		first := r.MustLock(r.Manager, "a", rig.PermanentJob...)
+		r.Nodes[2].Kill()
+		r.MustUnlock(first)
+		next := r.MustLock(r.NewManager(redlock.Config{}), "a", rig.JobToken, redlock.WithTTL(time.Minute))
+		r.Nodes[2].Start()
+		faketime.Advance(2 * rig.CleanupTime)
+		r.MustUnlock(next)
+		faketime.Advance(2 * rig.CleanupTime)
+		r.RequireKeys("a", 0)
 	})
 }
 
@@ -339,13 +341,13 @@ func TestNoExpiry_OutlastsNextUser(t *testing.T) {
 func TestNoExpiry_ReplyDuringPersist(t *testing.T) {
 	t.Parallel()
 	for range 100 {
-		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.connect()
-			r.nodes[2].SetDelay(0, rtt)
-			if lock, err := r.TryLock(withTimeout(t, rtt), "a", permanentJob...); err == nil {
-				r.mustUnlock(lock)
+		rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			r.Connect()
+			r.Nodes[2].SetDelay(0, rig.RTT)
+			if lock, err := r.TryLock(rig.WithTimeout(t, rig.RTT), "a", rig.PermanentJob...); err == nil {
+				r.MustUnlock(lock)
 			}
-			r.requireExecuted("a", 3)
+			r.RequireExecuted("a", 3)
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -35,16 +36,16 @@ type pipelineRig struct {
 // onShard runs f in a bubble, when the manager has a connection and has measured the round trip.
 func onShard(t *testing.T, roundTrip time.Duration, f func(t *testing.T, p *pipelineRig)) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newClusterRig(t, clusterKind{})
-		p := &pipelineRig{t: t, master: c.home.Master()}
+		c := rig.NewCluster(t, rig.ClusterKind{})
+		p := &pipelineRig{t: t, master: c.Home.Master()}
 		p.master.SetDelay(roundTrip/2, roundTrip/2)
-		client := c.newClient(redis.ClusterOptions{Dialer: c.net.DialContext})
-		client.AddHook(pipelineHook(func(_ []redis.Cmder, next func() error) error {
+		client := c.NewClient(redis.ClusterOptions{Dialer: c.Net.DialContext})
+		client.AddHook(rig.PipelineHook(func(_ []redis.Cmder, next func() error) error {
 			p.pipelines.Add(1)
 			return next()
 		}))
-		p.Manager = c.newManagerOn(redlock.Client(client))
-		require.NoError(t, p.Do(t.Context(), slotTag+"warm", noWork))
+		p.Manager = c.NewManagerOn(redlock.Client(client))
+		require.NoError(t, p.Do(t.Context(), rig.SlotTag+"warm", rig.NoWork))
 		synctest.Wait()
 		p.pipelines.Store(0)
 		f(t, p)
@@ -55,7 +56,7 @@ func onShard(t *testing.T, roundTrip time.Duration, f func(t *testing.T, p *pipe
 func (p *pipelineRig) call(n int) {
 	for range n {
 		p.called++
-		resource := fmt.Sprint(slotTag, p.called)
+		resource := fmt.Sprint(rig.SlotTag, p.called)
 		p.calls.Go(func() error {
 			_, err := p.TryLock(p.t.Context(), resource)
 			return err
@@ -100,15 +101,15 @@ func TestPipeline_DistantServer(t *testing.T) {
 func TestPipeline_DistantReplica(t *testing.T) {
 	t.Parallel()
 	const replicaRoundTrip = 28 * time.Millisecond
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].SetReplicas(1, replicaRoundTrip)
-		node := redlock.Node{Client: r.newClient(redis.Options{}), Replicas: 1}
-		m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: specTimeout})
-		r.mustUnlock(r.mustLock(m, "warm"))
-		first := r.lockAsync(m, "a")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].SetReplicas(1, replicaRoundTrip)
+		node := redlock.Node{Client: r.NewClient(redis.Options{}), Replicas: 1}
+		m := r.NewManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: specTimeout})
+		r.MustUnlock(r.MustLock(m, "warm"))
+		first := r.LockAsync(m, "a")
 		faketime.Advance(callGap)
 		start := time.Now()
-		r.mustLock(m, "b")
+		r.MustLock(m, "b")
 		require.Equal(t, "elapsed time", time.Since(start), replicaRoundTrip)
 		require.Receive(t, "the first lock", first)
 	})
@@ -124,7 +125,7 @@ func TestPipeline_Stuck(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onShard(t, nearRoundTrip, func(t *testing.T, p *pipelineRig) {
-				p.master.OnCommand(when("EVALSHA", fakeredis.Action{Delay: 3 * link.Tick}))
+				p.master.OnCommand(rig.When("EVALSHA", fakeredis.Action{Delay: 3 * link.Tick}))
 				defer p.master.OnCommand(nil)
 				p.call(1)
 				faketime.Advance(c.after)

@@ -13,24 +13,25 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // A dead or silent minority delays no call.
 func TestQuorum_FailedMinority(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 5, redlock.Config{}, map[string]func(*fakeredis.Node){
+	rig.ForEachCase(t, 5, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"killed": (*fakeredis.Node).Kill, "paused": (*fakeredis.Node).Pause,
 		"cut off": func(node *fakeredis.Node) { node.Blackhole(true) },
-	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		r.connect()
-		each(r.nodes[:2], fault)
+	}, func(t *testing.T, r *rig.Rig, fault func(*fakeredis.Node)) {
+		r.Connect()
+		rig.Each(r.Nodes[:2], fault)
 		start := time.Now()
 		for range 20 {
-			lock := r.mustLock(r.Manager, "a")
-			r.mustExtend(lock, time.Minute)
+			lock := r.MustLock(r.Manager, "a")
+			r.MustExtend(lock, time.Minute)
 			requirelock.Locked(t, r.Manager, "a", true)
-			r.mustUnlock(lock)
+			r.MustUnlock(lock)
 		}
 		require.Equal(t, "elapsed time", time.Since(start), 0)
 	})
@@ -39,9 +40,9 @@ func TestQuorum_FailedMinority(t *testing.T) {
 // Without a majority, every call fails within NodeTimeout and names the failed nodes.
 func TestQuorum_FailedMajority(t *testing.T) {
 	t.Parallel()
-	bubble(t, 5, redlock.Config{NodeTimeout: 100 * time.Millisecond}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "held")
-		each(r.nodes[:3], (*fakeredis.Node).Pause)
+	rig.Bubble(t, 5, redlock.Config{NodeTimeout: 100 * time.Millisecond}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "held")
+		rig.Each(r.Nodes[:3], (*fakeredis.Node).Pause)
 		for _, c := range []struct {
 			name string
 			call func() error
@@ -69,18 +70,18 @@ func TestQuorum_FailedMajority(t *testing.T) {
 // Every call waits for a slow node whose vote decides it, and dials one that has just returned.
 func TestRound_DecidingVote(t *testing.T) {
 	t.Parallel()
-	calls := map[string]func(*rig, *redlock.Lock) error{
-		"Extend":   func(r *rig, l *redlock.Lock) error { return l.Extend(r.t.Context(), 0) },
-		"IsHeld":   func(r *rig, l *redlock.Lock) error { _, err := l.IsHeld(r.t.Context()); return err },
-		"IsLocked": func(r *rig, _ *redlock.Lock) error { _, err := r.IsLocked(r.t.Context(), "a"); return err },
-		"Resume": func(r *rig, l *redlock.Lock) error {
-			require.NoError(r.t, l.Detach())
-			_, err := r.Resume(r.t.Context(), "a", l.Token())
+	calls := map[string]rig.Call{
+		"Extend":   func(r *rig.Rig, l *redlock.Lock) error { return l.Extend(r.T.Context(), 0) },
+		"IsHeld":   func(r *rig.Rig, l *redlock.Lock) error { _, err := l.IsHeld(r.T.Context()); return err },
+		"IsLocked": func(r *rig.Rig, _ *redlock.Lock) error { _, err := r.IsLocked(r.T.Context(), "a"); return err },
+		"Resume": func(r *rig.Rig, l *redlock.Lock) error {
+			require.NoError(r.T, l.Detach())
+			_, err := r.Resume(r.T.Context(), "a", l.Token())
 			return err
 		},
-		"Lock": func(r *rig, _ *redlock.Lock) error {
-			r.nodes[2].Set("b", "an orphan", time.Minute)
-			_, err := r.Lock(r.t.Context(), "b", redlock.WithWait(maxGrace+time.Second))
+		"Lock": func(r *rig.Rig, _ *redlock.Lock) error {
+			r.Nodes[2].Set("b", "an orphan", time.Minute)
+			_, err := r.Lock(r.T.Context(), "b", redlock.WithWait(rig.MaxGrace+time.Second))
 			return err
 		},
 	}
@@ -93,10 +94,10 @@ func TestRound_DecidingVote(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			forEachCase(t, 3, redlock.Config{}, calls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
-				lock := r.mustLock(r.Manager, "a")
-				r.nodes[2].FlushAll()
-				fault(r.nodes[1])
+			rig.ForEachCase(t, 3, redlock.Config{}, calls, func(t *testing.T, r *rig.Rig, call rig.Call) {
+				lock := r.MustLock(r.Manager, "a")
+				r.Nodes[2].FlushAll()
+				fault(r.Nodes[1])
 				require.NoError(t, call(r, lock))
 			})
 		})
@@ -116,24 +117,24 @@ func (c slowWriter) Write(data []byte) (int, error) {
 // A lone attempt writes to all nodes in parallel.
 func TestQuorum_ParallelSends(t *testing.T) {
 	t.Parallel()
-	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := r.net.DialContext(ctx, network, address)
+			conn, err := r.Net.DialContext(ctx, network, address)
 			if err != nil {
 				return nil, err
 			}
 			return slowWriter{conn}, nil
 		}
 		var cfg redlock.Config
-		for i := range r.nodes {
-			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: nodeHost(i), Dialer: dial})
+		for i := range r.Nodes {
+			cfg.Nodes = append(cfg.Nodes, redlock.Node{Host: rig.NodeHost(i), Dialer: dial})
 		}
-		m := r.newManager(cfg)
-		r.setRoundTrip(rtt)
+		m := r.NewManager(cfg)
+		r.SetRoundTrip(rig.RTT)
 		require.NoError(t, m.Ping(t.Context()))
 		require.NoError(t, m.Ping(t.Context())) // a single reply leaves the connections idle
 		start := time.Now()
-		r.mustLock(m, "a")
-		require.Equal(t, "elapsed time", time.Since(start), time.Millisecond+rtt)
+		r.MustLock(m, "a")
+		require.Equal(t, "elapsed time", time.Since(start), time.Millisecond+rig.RTT)
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -18,7 +19,6 @@ const (
 	// outage is how long an event lasts in which nobody can lock: almost half the default TTL.
 	outage = 4500 * time.Millisecond
 
-	recoveryTime       = 2 * time.Second
 	defaultReadTimeout = 5 * time.Second // of a go-redis client
 )
 
@@ -27,15 +27,15 @@ const (
 func TestRecovery_ShortRestart(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
-		bubble(t, nodes, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.connect()
-			each(r.nodes, (*fakeredis.Node).Kill)
-			time.AfterFunc(1800*time.Millisecond, func() { each(r.nodes, (*fakeredis.Node).Start) })
-			r.mustUnlock(r.mustLock(r.Manager, "a"))
+		rig.Bubble(t, nodes, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			r.Connect()
+			rig.Each(r.Nodes, (*fakeredis.Node).Kill)
+			time.AfterFunc(1800*time.Millisecond, func() { rig.Each(r.Nodes, (*fakeredis.Node).Start) })
+			r.MustUnlock(r.MustLock(r.Manager, "a"))
 
-			each(r.nodes, (*fakeredis.Node).Kill)
+			rig.Each(r.Nodes, (*fakeredis.Node).Kill)
 			faketime.Advance(2200 * time.Millisecond)
-			for _, m := range []*redlock.Manager{r.Manager, r.newManager(redlock.Config{})} {
+			for _, m := range []*redlock.Manager{r.Manager, r.NewManager(redlock.Config{})} {
 				start := time.Now()
 				_, err := m.TryLock(t.Context(), "a")
 				require.ErrorIs(t, err, redlock.ErrNoQuorum)
@@ -52,15 +52,15 @@ func TestRecovery_ShortRestart(t *testing.T) {
 //   - Their renewed locks survive, and never have a second holder.
 //   - They have dialed no server in a tight loop, and hardly dial once they have recovered.
 func requireRecovery(
-	t *testing.T, network *fakeredis.Net, newManager func(dialer) *redlock.Manager, limit time.Duration, event func(),
+	t *testing.T, network *fakeredis.Net, newManager func(rig.Dialer) *redlock.Manager, limit time.Duration, event func(),
 ) {
 	t.Helper()
 	hosts := []*fakeredis.Host{network.NewHost(), network.NewHost()}
 	busy, idle := newManager(hosts[0].DialContext), newManager(hosts[1].DialContext)
-	ttl := 10*time.Second + 2*(limit-recoveryTime) // the default, unless the outage lasts longer
+	ttl := 10*time.Second + 2*(limit-rig.RecoveryTime) // the default, unless the outage lasts longer
 	var locks []*redlock.Lock
 	for _, m := range []*redlock.Manager{busy, idle} {
-		lock, err := m.TryLock(t.Context(), slotTag+rand.Text(), redlock.WithAutoRenew(), redlock.WithTTL(ttl))
+		lock, err := m.TryLock(t.Context(), rig.SlotTag+rand.Text(), redlock.WithAutoRenew(), redlock.WithTTL(ttl))
 		require.NoError(t, err)
 		locks = append(locks, lock)
 	}
@@ -121,7 +121,7 @@ func timeToLock(t *testing.T, m *redlock.Manager) <-chan time.Duration {
 	go func() {
 		for ; ctx.Err() == nil; faketime.Sleep(callInterval) {
 			go func() {
-				if _, err := m.TryLock(ctx, slotTag+rand.Text()); err == nil {
+				if _, err := m.TryLock(ctx, rig.SlotTag+rand.Text()); err == nil {
 					succeed()
 				}
 			}()
@@ -133,11 +133,11 @@ func timeToLock(t *testing.T, m *redlock.Manager) <-chan time.Duration {
 // A call uses a server that has returned from a long outage, even if the last dial failed only a moment ago.
 func TestRecovery_DialsAgain(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Kill()
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Kill()
 		require.ErrorIs(t, r.Ping(t.Context()), redlock.ErrNoQuorum)
-		r.nodes[0].Start()
+		r.Nodes[0].Start()
 		faketime.Advance(150 * time.Millisecond)
-		r.mustLock(r.Manager, "a")
+		r.MustLock(r.Manager, "a")
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -30,19 +31,19 @@ func requireExpiry(t *testing.T, err error) {
 func TestRenew_CauseOfExpiry(t *testing.T) {
 	t.Parallel()
 	replies := map[string]string{"MISCONF": diskFull, "NOPERM": "NOPERM no permissions to run the 'evalsha' command"}
-	forEachCase(t, 1, redlock.Config{}, replies, func(t *testing.T, r *rig, reply string) {
+	rig.ForEachCase(t, 1, redlock.Config{}, replies, func(t *testing.T, r *rig.Rig, reply string) {
 		var log strings.Builder
 		var o hookRecorder
-		m := r.newManager(redlock.Config{},
+		m := r.NewManager(redlock.Config{},
 			redlock.WithLogger(slog.New(slog.NewTextHandler(&log, nil))), redlock.WithHooks(o.hooks()))
-		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
-		r.nodes[0].FailWith("evalsha", reply)
+		lock := r.MustLock(m, "a", redlock.WithAutoRenew())
+		r.Nodes[0].FailWith("evalsha", reply)
 		faketime.Advance(time.Minute)
 
 		_, isHeldErr := lock.IsHeld(t.Context())
 		for _, err := range []error{
 			isHeldErr, lock.Extend(t.Context(), 0), lock.ExtendBy(t.Context(), time.Second),
-			lock.Unlock(t.Context()), lock.Unlock(canceledContext(t)),
+			lock.Unlock(t.Context()), lock.Unlock(rig.CanceledContext(t)),
 		} {
 			requireExpiry(t, err)
 			require.ErrorContains(t, err, reply)
@@ -59,20 +60,20 @@ func TestRenew_CauseOfExpiry(t *testing.T) {
 // A renewal or an Extend that succeeds clears the cause, so that it is not blamed for a later expiry.
 func TestRenew_CauseCleared(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]func(*rig, *redlock.Lock){
-		"renewal": func(*rig, *redlock.Lock) { faketime.Advance(time.Second) },
-		"Extend":  func(r *rig, lock *redlock.Lock) { r.mustExtend(lock, 0) },
-	}, func(t *testing.T, r *rig, extend func(*rig, *redlock.Lock)) {
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]func(*rig.Rig, *redlock.Lock){
+		"renewal": func(*rig.Rig, *redlock.Lock) { faketime.Advance(time.Second) },
+		"Extend":  func(r *rig.Rig, lock *redlock.Lock) { r.MustExtend(lock, 0) },
+	}, func(t *testing.T, r *rig.Rig, extend func(*rig.Rig, *redlock.Lock)) {
 		var o hookRecorder
 		// The silence that follows fails no renewal before the lock expires.
-		m := r.newManager(redlock.Config{NodeTimeout: time.Minute}, redlock.WithHooks(o.hooks()))
-		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
-		r.nodes[0].FailWith("evalsha", diskFull)
+		m := r.NewManager(redlock.Config{NodeTimeout: time.Minute}, redlock.WithHooks(o.hooks()))
+		lock := r.MustLock(m, "a", redlock.WithAutoRenew())
+		r.Nodes[0].FailWith("evalsha", diskFull)
 		faketime.Advance(5 * time.Second)
 		require.ErrorContains(t, o.locks["renewed"].Err, diskFull)
-		r.nodes[0].FailWith("evalsha", "")
+		r.Nodes[0].FailWith("evalsha", "")
 		extend(r, lock)
-		r.nodes[0].Pause()
+		r.Nodes[0].Pause()
 		<-lock.Done()
 		err := lock.Unlock(t.Context())
 		requireExpiry(t, err)
@@ -82,13 +83,13 @@ func TestRenew_CauseCleared(t *testing.T) {
 
 // expireInDo returns the error of a Do whose lock expires after a failed renewal, and that of its function.
 func expireInDo(
-	ctx context.Context, r *rig, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
+	ctx context.Context, r *rig.Rig, fn func(context.Context, *redlock.Lock) error, opts ...redlock.LockOption,
 ) (doErr, fnErr error) {
 	doErr = r.Do(ctx, "a", func(ctx context.Context, lock *redlock.Lock) error {
-		r.nodes[0].FailWith("evalsha", diskFull)
+		r.Nodes[0].FailWith("evalsha", diskFull)
 		<-lock.Done()
-		require.Equal(r.t, "Cause", context.Cause(ctx), redlock.ErrExpired)
-		r.nodes[0].FailWith("evalsha", "")
+		require.Equal(r.T, "Cause", context.Cause(ctx), redlock.ErrExpired)
+		r.Nodes[0].FailWith("evalsha", "")
 		fnErr = fn(ctx, lock)
 		return fnErr
 	}, opts...)
@@ -102,9 +103,9 @@ func TestDo_CauseOfExpiry(t *testing.T) {
 		result        func(context.Context, *redlock.Lock) error
 		releaseFailed bool
 	}
-	forEachCase(t, 1, redlock.Config{}, map[string]testCase{
-		"nil":       {noWork, true},
-		"own error": {func(context.Context, *redlock.Lock) error { return errWork }, true},
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]testCase{
+		"nil":       {rig.NoWork, true},
+		"own error": {func(context.Context, *redlock.Lock) error { return rig.ErrWork }, true},
 		"Err":       {func(ctx context.Context, _ *redlock.Lock) error { return ctx.Err() }, false},
 		"Extend and Err": {func(ctx context.Context, lock *redlock.Lock) error {
 			return errors.Join(lock.Extend(ctx, 0), ctx.Err())
@@ -112,7 +113,7 @@ func TestDo_CauseOfExpiry(t *testing.T) {
 		"text of Extend": {func(ctx context.Context, lock *redlock.Lock) error {
 			return errors.New(lock.Extend(ctx, 0).Error())
 		}, true},
-	}, func(t *testing.T, r *rig, c testCase) {
+	}, func(t *testing.T, r *rig.Rig, c testCase) {
 		err, _ := expireInDo(t.Context(), r, c.result)
 		requireExpiry(t, err)
 		require.ErrorContains(t, err, diskFull)
@@ -123,9 +124,9 @@ func TestDo_CauseOfExpiry(t *testing.T) {
 }
 
 // requireJoinedAfterDeadline requires that Do adds the error of the release if fn outlasts the caller's context.
-func requireJoinedAfterDeadline(t *testing.T, r *rig, fn func(context.Context, *redlock.Lock) error) {
+func requireJoinedAfterDeadline(t *testing.T, r *rig.Rig, fn func(context.Context, *redlock.Lock) error) {
 	t.Helper()
-	caller := withTimeout(t, time.Minute)
+	caller := rig.WithTimeout(t, time.Minute)
 	err, _ := expireInDo(caller, r, func(ctx context.Context, lock *redlock.Lock) error {
 		<-caller.Done()
 		return fn(ctx, lock)
@@ -139,7 +140,7 @@ func requireJoinedAfterDeadline(t *testing.T, r *rig, fn func(context.Context, *
 // If the function reports the expiry itself, Do returns that very error, so that == and type assertions work.
 func TestDo_ExpiryUnchanged(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *redlock.Lock) error{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]func(context.Context, *redlock.Lock) error{
 		"Cause":    func(ctx context.Context, _ *redlock.Lock) error { return context.Cause(ctx) },
 		"Lock.Err": func(_ context.Context, lock *redlock.Lock) error { return lock.Err() },
 		"own type": func(ctx context.Context, _ *redlock.Lock) error {
@@ -147,7 +148,7 @@ func TestDo_ExpiryUnchanged(t *testing.T) {
 		},
 		"Extend": func(ctx context.Context, lock *redlock.Lock) error { return lock.Extend(ctx, 0) },
 		"Unlock": func(ctx context.Context, lock *redlock.Lock) error { return lock.Unlock(ctx) },
-	}, func(t *testing.T, r *rig, result func(context.Context, *redlock.Lock) error) {
+	}, func(t *testing.T, r *rig.Rig, result func(context.Context, *redlock.Lock) error) {
 		for _, opts := range [][]redlock.LockOption{nil, {redlock.WithIgnoreReleaseError()}} {
 			err, fnErr := expireInDo(t.Context(), r, result, opts...)
 			requireExpiry(t, err)
@@ -160,17 +161,17 @@ func TestDo_ExpiryUnchanged(t *testing.T) {
 // An error that does not report the lock's expiry stays as it is.
 func TestDo_CauseOfOtherErrors(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		failFor := func(d time.Duration, result error) func(context.Context, *redlock.Lock) error {
 			return func(context.Context, *redlock.Lock) error {
-				r.nodes[0].FailWith("evalsha", diskFull)
+				r.Nodes[0].FailWith("evalsha", diskFull)
 				faketime.Advance(d)
-				r.nodes[0].FailWith("evalsha", "")
+				r.Nodes[0].FailWith("evalsha", "")
 				return result
 			}
 		}
-		err := r.Do(t.Context(), "a", failFor(time.Minute, errWork), redlock.WithIgnoreReleaseError())
-		require.Equal(t, "error of the work", err, errWork)
+		err := r.Do(t.Context(), "a", failFor(time.Minute, rig.ErrWork), redlock.WithIgnoreReleaseError())
+		require.Equal(t, "error of the work", err, rig.ErrWork)
 		err = r.Do(t.Context(), "a", failFor(5*time.Second, redlock.ErrExpired))
 		require.Equal(t, "expiry of another lock", err, redlock.ErrExpired)
 		typedNil := error((*fs.PathError)(nil)) // its methods panic

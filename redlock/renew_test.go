@@ -15,29 +15,23 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/recipes"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-var renewedLocks = map[string][]redlock.LockOption{
-	"plain":     {redlock.WithAutoRenew()},
-	"fenced":    {redlock.WithAutoRenew(), redlock.WithFence()},
-	"token":     {redlock.WithAutoRenew(), redlock.WithToken("job")},
-	"no expiry": {redlock.WithNoExpiry()},
-}
-
 // A failed renewal is retried until the lock expires.
 func TestRenew_RetriesUntilExpiry(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+	rig.Bubble(t, 3, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 		faketime.Advance(10 * time.Second)
-		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
 		faketime.Advance(lock.Remaining() - 200*time.Millisecond)
-		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "") })
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "") })
 		faketime.Advance(200 * time.Millisecond)
 		require.NoError(t, lock.Err())
-		each(r.nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.FailWith("EVALSHA", "LOADING not yet") })
 		until := lock.Until()
 		require.Receive(t, "the end of the lock", lock.Done())
 		require.Equal(t, "delay of Done after Until", time.Since(until), 0)
@@ -55,13 +49,13 @@ func TestRenew_MajorityOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			const ttl = 9 * time.Second
 			for phase := range time.Duration(5) { // of the outage, in the time between two renewals
-				bubble(t, 3, redlock.Config{TTL: ttl}, func(t *testing.T, r *rig) {
-					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+				rig.Bubble(t, 3, redlock.Config{TTL: ttl}, func(t *testing.T, r *rig.Rig) {
+					lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 					faketime.Advance(2*ttl + phase*ttl/15)
-					each(r.nodes[1:], fault)
+					rig.Each(r.Nodes[1:], fault)
 					faketime.Advance(ttl / 3)
-					r.clearFaults(1)
-					r.clearFaults(2)
+					r.ClearFaults(1)
+					r.ClearFaults(2)
 					faketime.Advance(2 * ttl)
 					if err := lock.Err(); err != nil {
 						t.Errorf("phase %d: Err = %v, want nil", phase, err)
@@ -74,21 +68,21 @@ func TestRenew_MajorityOutage(t *testing.T) {
 
 // Renewed locks need no goroutine each, and their renewals are spread over time.
 func TestRenew_ManyLocks(t *testing.T) {
-	bubble(t, 1, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "first", redlock.WithAutoRenew())
+	rig.Bubble(t, 1, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "first", redlock.WithAutoRenew())
 		before := runtime.NumGoroutine()
 		const locks = 300
 		for i := range locks {
-			r.mustLock(r.Manager, fmt.Sprint(i), redlock.WithAutoRenew())
+			r.MustLock(r.Manager, fmt.Sprint(i), redlock.WithAutoRenew())
 		}
 		if more := runtime.NumGoroutine() - before; more > 0 {
 			t.Errorf("%d locks added %d goroutines, want none", locks, more)
 		}
 		faketime.Advance(15 * time.Second)
 		for range 10 {
-			begun := r.commandCount()
+			begun := r.CommandCount()
 			faketime.Advance(time.Second)
-			require.Between(t, "renewals in one second", r.commandCount()-begun, 0, 3*locks/10)
+			require.Between(t, "renewals in one second", r.CommandCount()-begun, 0, 3*locks/10)
 		}
 		require.Equal(t, "len(Held)", len(r.Held()), locks+1)
 	})
@@ -100,14 +94,14 @@ func TestRenew_LossBeforeNextHolder(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	cfg := redlock.Config{TTL: 300 * ms, RetryDelayMin: 4 * ms, RetryDelayMax: 8 * ms}
-	bubble(t, 3, cfg, func(t *testing.T, r *rig) {
-		first := r.newManager(cfg)
+	rig.Bubble(t, 3, cfg, func(t *testing.T, r *rig.Rig) {
+		first := r.NewManager(cfg)
 		type blockade struct {
 			token string
 			ends  chan struct{}
 		}
 		var blocked atomic.Pointer[blockade]
-		for _, node := range r.nodes {
+		for _, node := range r.Nodes {
 			node.SetClockRate(1.009)
 			node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 				if b := blocked.Load(); b != nil && slices.Contains(c.Args, b.token) {
@@ -117,11 +111,11 @@ func TestRenew_LossBeforeNextHolder(t *testing.T) {
 			})
 		}
 		for range *rounds {
-			held := r.mustLock(first, "a", redlock.WithAutoRenew())
+			held := r.MustLock(first, "a", redlock.WithAutoRenew())
 			faketime.Advance(rand.N(300 * time.Millisecond))
 			block := &blockade{held.Token(), make(chan struct{})}
 			blocked.Store(block)
-			next := <-r.lockAsync(r.Manager, "a")
+			next := <-r.LockAsync(r.Manager, "a")
 			select {
 			case <-held.Done():
 			default:
@@ -140,10 +134,10 @@ func TestRenew_LossBeforeNextHolder(t *testing.T) {
 // A renewed lock with a short TTL survives the silent loss of its connection.
 func TestRenew_DeadConnection(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
-		l := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+		l := r.MustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(3*time.Second))
 		faketime.Sleep(1100 * time.Millisecond)
-		each(r.nodes, (*fakeredis.Node).DropConnections)
+		rig.Each(r.Nodes, (*fakeredis.Node).DropConnections)
 		faketime.Sleep(20 * time.Second)
 		require.NoError(t, l.Err())
 	})
@@ -156,9 +150,9 @@ func TestRenew_RestoresKey(t *testing.T) {
 		"renewed": redlock.WithAutoRenew(), "no expiry": redlock.WithNoExpiry(),
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 5, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig) {
-				lock := r.mustLock(r.Manager, "a", opt)
-				for i, node := range r.nodes { // one after the other, all of them
+			rig.Bubble(t, 5, redlock.Config{TTL: 3 * time.Second}, func(t *testing.T, r *rig.Rig) {
+				lock := r.MustLock(r.Manager, "a", opt)
+				for i, node := range r.Nodes { // one after the other, all of them
 					node.Kill()
 					faketime.Advance(5 * time.Second)
 					node.StartEmpty()
@@ -166,7 +160,7 @@ func TestRenew_RestoresKey(t *testing.T) {
 					require.Equal(t, fmt.Sprint("value on node ", i), node.Get("a"), lock.Token())
 					require.Equal(t, "key has no expiry", node.PTTL("a") == -1, name == "no expiry")
 				}
-				each(r.nodes[:3], (*fakeredis.Node).FlushAll)
+				rig.Each(r.Nodes[:3], (*fakeredis.Node).FlushAll)
 				faketime.Advance(2 * time.Second)
 				require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 			})
@@ -177,67 +171,67 @@ func TestRenew_RestoresKey(t *testing.T) {
 // Frequent calls of IsHeld do not postpone the renewal that repairs a lock.
 func TestRenew_NotDelayedByIsHeld(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithNoExpiry())
-		r.nodes[0].FlushAll()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithNoExpiry())
+		r.Nodes[0].FlushAll()
 		for range 100 {
 			requirelock.Held(t, lock)
 			faketime.Advance(time.Second)
 		}
-		r.requireKeys("a", 3)
+		r.RequireKeys("a", 3)
 	})
 }
 
 // A history acquires "a" with automatic renewal and the default TTL, and passes the lock to test.
-type history func(r *rig, test func(*redlock.Lock))
+type history func(r *rig.Rig, test func(*redlock.Lock))
 
 func extendedToMinute(opts ...redlock.LockOption) history {
-	return func(r *rig, test func(*redlock.Lock)) {
-		lock := r.mustLock(r.Manager, "a", opts...)
-		r.mustExtend(lock, time.Minute)
+	return func(r *rig.Rig, test func(*redlock.Lock)) {
+		lock := r.MustLock(r.Manager, "a", opts...)
+		r.MustExtend(lock, time.Minute)
 		test(lock)
 	}
 }
 
 func resumedWith(ttl time.Duration) history {
-	return func(r *rig, test func(*redlock.Lock)) {
-		first := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(ttl))
-		require.NoError(r.t, first.Detach())
-		lock, err := r.Resume(r.t.Context(), "a", first.Token(), redlock.WithAutoRenew())
-		require.NoError(r.t, err)
+	return func(r *rig.Rig, test func(*redlock.Lock)) {
+		first := r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(ttl))
+		require.NoError(r.T, first.Detach())
+		lock, err := r.Resume(r.T.Context(), "a", first.Token(), redlock.WithAutoRenew())
+		require.NoError(r.T, err)
 		test(lock)
 	}
 }
 
 var histories = map[string]history{
-	"fresh":  func(r *rig, test func(*redlock.Lock)) { test(r.mustLock(r.Manager, "a", redlock.WithAutoRenew())) },
+	"fresh":  func(r *rig.Rig, test func(*redlock.Lock)) { test(r.MustLock(r.Manager, "a", redlock.WithAutoRenew())) },
 	"Extend": extendedToMinute(redlock.WithAutoRenew()),
-	"ExtendBy": func(r *rig, test func(*redlock.Lock)) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		require.NoError(r.t, lock.ExtendBy(r.t.Context(), time.Hour))
+	"ExtendBy": func(r *rig.Rig, test func(*redlock.Lock)) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		require.NoError(r.T, lock.ExtendBy(r.T.Context(), time.Hour))
 		test(lock)
 	},
-	"Extend that a minority has missed": func(r *rig, test func(*redlock.Lock)) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		minority := r.nodes[len(r.nodes)/2+1:]
-		each(minority, (*fakeredis.Node).Kill)
-		r.mustExtend(lock, time.Hour)
-		each(minority, (*fakeredis.Node).Start) // with the key and its short TTL
+	"Extend that a minority has missed": func(r *rig.Rig, test func(*redlock.Lock)) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		minority := r.Nodes[len(r.Nodes)/2+1:]
+		rig.Each(minority, (*fakeredis.Node).Kill)
+		r.MustExtend(lock, time.Hour)
+		rig.Each(minority, (*fakeredis.Node).Start) // with the key and its short TTL
 		faketime.Advance(lock.TTL() / 3)
 		test(lock)
 	},
 	"resumed with more": resumedWith(time.Hour),
 	"resumed with less": resumedWith(2 * time.Second),
 	"extended reader":   extendedToMinute(redlock.WithAutoRenew(), redlock.WithShared()),
-	"extended job": func(r *rig, test func(*redlock.Lock)) {
+	"extended job": func(r *rig.Rig, test func(*redlock.Lock)) {
 		job := recipes.Job{Manager: r.Manager, Name: "a", Period: time.Hour}
-		ran, err := job.Run(r.t.Context(), func(_ context.Context, lock *redlock.Lock) error {
-			r.mustExtend(lock, time.Minute)
+		ran, err := job.Run(r.T.Context(), func(_ context.Context, lock *redlock.Lock) error {
+			r.MustExtend(lock, time.Minute)
 			test(lock)
 			return nil
 		})
-		require.Equal(r.t, "ran", ran, true)
-		require.ErrorIs(r.t, err, redlock.ErrLost)
+		require.Equal(r.T, "ran", ran, true)
+		require.ErrorIs(r.T, err, redlock.ErrLost)
 	},
 }
 
@@ -249,19 +243,19 @@ func TestRenew_AnyHistory(t *testing.T) {
 		for _, n := range []int{1, 3} {
 			for _, age := range []time.Duration{0, 20 * time.Second} {
 				t.Run(fmt.Sprintf("%s/%d nodes/after %v", name, n, age), func(t *testing.T) {
-					onBothTransports(t, n, func(t *testing.T, r *rig) {
+					rig.OnBothTransports(t, n, func(t *testing.T, r *rig.Rig) {
 						acquire(r, func(lock *redlock.Lock) {
 							interval := lock.TTL() / 3
-							r.requireNeverShorter(lock, age)
+							requireNeverShorter(r, lock, age)
 
-							for _, node := range r.nodes[n/2+1:] {
+							for _, node := range r.Nodes[n/2+1:] {
 								node.FlushAll()
 								faketime.Advance(interval)
-								r.requireKeys("a", n)
-								r.requireNeverShorter(lock, age)
+								r.RequireKeys("a", n)
+								requireNeverShorter(r, lock, age)
 							}
 
-							require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(t.Context(), "a"))
+							require.NoError(t, r.NewManager(redlock.Config{}).ForceUnlock(t.Context(), "a"))
 							faketime.Advance(interval)
 							require.ErrorIs(t, lock.Err(), redlock.ErrLost)
 						})
@@ -274,16 +268,16 @@ func TestRenew_AnyHistory(t *testing.T) {
 
 // requireNeverShorter requires that, for the time d, lock stays valid, its end never moves back, and its key
 // outlasts it on every node.
-func (r *rig) requireNeverShorter(lock *redlock.Lock, d time.Duration) {
-	r.t.Helper()
+func requireNeverShorter(r *rig.Rig, lock *redlock.Lock, d time.Duration) {
+	r.T.Helper()
 	synctest.Wait()
 	until := lock.Until()
 	for end := time.Now().Add(d); ; faketime.Advance(500 * time.Millisecond) {
-		require.NoError(r.t, lock.Err())
-		requireAtLeast(r.t, "the change of Until", lock.Until().Sub(until), 0)
+		require.NoError(r.T, lock.Err())
+		rig.RequireAtLeast(r.T, "the change of Until", lock.Until().Sub(until), 0)
 		until = lock.Until()
-		for _, node := range r.nodes {
-			requireAtLeast(r.t, "PTTL", node.PTTL("a"), lock.Remaining())
+		for _, node := range r.Nodes {
+			rig.RequireAtLeast(r.T, "PTTL", node.PTTL("a"), lock.Remaining())
 		}
 		if !time.Now().Before(end) {
 			return
@@ -294,20 +288,20 @@ func (r *rig) requireNeverShorter(lock *redlock.Lock, d time.Duration) {
 // A node that missed the acquire and later replied with errors gets the key from a renewal.
 func TestRenew_AfterErrorReplies(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.connect()
-		away := r.nodes[2]
-		away.OnCommand(when("SET", fakeredis.Action{Drop: true}))
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		away := r.Nodes[2]
+		away.OnCommand(rig.When("SET", fakeredis.Action{Drop: true}))
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 		away.Kill()
 		away.OnCommand(nil)
 		faketime.Advance(2 * lock.TTL())
 		away.FailWith("evalsha", "LOADING Redis is loading the dataset in memory")
 		away.StartEmpty()
-		faketime.Advance(cleanupTime)
+		faketime.Advance(rig.CleanupTime)
 		away.FailWith("evalsha", "")
 		faketime.Advance(lock.TTL())
-		r.requireKeys("a", 3)
+		r.RequireKeys("a", 3)
 	})
 }
 
@@ -315,15 +309,15 @@ func TestRenew_AfterErrorReplies(t *testing.T) {
 // Two nodes lose the key, one long after the other.
 func TestRenew_RepairLastsAsLong(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig) {
-		other := r.newManager(redlock.Config{})
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+	rig.Bubble(t, 3, redlock.Config{TTL: 10 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		other := r.NewManager(redlock.Config{})
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 		require.NoError(t, lock.ExtendBy(t.Context(), time.Hour))
-		r.nodes[2].FlushAll()
+		r.Nodes[2].FlushAll()
 		faketime.Advance(lock.TTL() / 3) // the renewal interval
-		require.Between(t, "PTTL on node 2", r.nodes[2].PTTL("a"), lock.Remaining(), lock.Remaining()+time.Minute)
+		require.Between(t, "PTTL on node 2", r.Nodes[2].PTTL("a"), lock.Remaining(), lock.Remaining()+time.Minute)
 		faketime.Advance(20 * time.Second)
-		r.nodes[1].FlushAll()
+		r.Nodes[1].FlushAll()
 		requirelock.Taken(t, other, "a")
 	})
 }
@@ -331,39 +325,40 @@ func TestRenew_RepairLastsAsLong(t *testing.T) {
 // A renewed lock survives a node that fails before the lock has been repaired.
 func TestRenew_BareMajority(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 5, redlock.Config{}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		lock := r.lockOnBareMajority(opts...)
-		r.nodes[0].Kill()
-		r.nodes[0].FlushAll()
+	rig.ForEachCase(t, 5, redlock.Config{}, rig.RenewedLocks, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		lock := r.LockOnBareMajority(opts...)
+		r.Nodes[0].Kill()
+		r.Nodes[0].FlushAll()
 		faketime.Advance(time.Minute)
-		r.requireKeys("a", 4)
-		r.mustUnlock(lock)
+		r.RequireKeys("a", 4)
+		r.MustUnlock(lock)
 	})
 }
 
 // A renewed lock is repaired on all nodes long before its first regular renewal.
 func TestRenew_AfterContention(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 5, redlock.Config{TTL: time.Hour}, renewedLocks, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		r.lockOnBareMajority(opts...)
+	cfg := redlock.Config{TTL: time.Hour}
+	rig.ForEachCase(t, 5, cfg, rig.RenewedLocks, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		r.LockOnBareMajority(opts...)
 		faketime.Advance(100 * time.Millisecond)
-		r.requireKeys("a", 5)
+		r.RequireKeys("a", 5)
 	})
 }
 
 // A renewed lock survives a rolling restart between two renewals, which no command of its own notices.
 func TestRenew_RollingRestart(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
-		for _, n := range r.nodes {
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithTTL(time.Hour), redlock.WithAutoRenew())
+		for _, n := range r.Nodes {
 			n.Kill()
 			faketime.Advance(100 * time.Millisecond)
 			n.StartEmpty()
 			faketime.Advance(2 * time.Second)
-			r.requireKeys("a", 3)
+			r.RequireKeys("a", 3)
 		}
-		r.mustUnlock(lock)
+		r.MustUnlock(lock)
 	})
 }
 
@@ -371,11 +366,11 @@ func TestRenew_RollingRestart(t *testing.T) {
 func TestRenew_ConfiguredInterval(t *testing.T) {
 	t.Parallel()
 	cfg := redlock.Config{TTL: 30 * time.Second, AutoRenew: true, RenewInterval: time.Second}
-	bubble(t, 1, cfg, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 1, cfg, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a")
 		for range 60 {
 			faketime.Advance(700 * time.Millisecond)
-			require.Between(t, "PTTL", r.nodes[0].PTTL("a"), cfg.TTL-cfg.RenewInterval, cfg.TTL)
+			require.Between(t, "PTTL", r.Nodes[0].PTTL("a"), cfg.TTL-cfg.RenewInterval, cfg.TTL)
 		}
 		requirelock.Held(t, lock)
 	})
@@ -384,13 +379,13 @@ func TestRenew_ConfiguredInterval(t *testing.T) {
 // A renewal that falls due during an Extend is made up for if that fails.
 func TestRenew_DuringFailedExtend(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 		require.NoError(t, lock.Extend(t.Context(), 0)) // the next renewal is due in 3 to 3.3 seconds
 		faketime.Advance(2900 * time.Millisecond)
-		r.setRoundTrip(700 * time.Millisecond)
-		require.ErrorIs(t, lock.Extend(withTimeout(t, 600*time.Millisecond), 0), context.DeadlineExceeded)
-		r.setRoundTrip(rtt)
+		r.SetRoundTrip(700 * time.Millisecond)
+		require.ErrorIs(t, lock.Extend(rig.WithTimeout(t, 600*time.Millisecond), 0), context.DeadlineExceeded)
+		r.SetRoundTrip(rig.RTT)
 		faketime.Advance(2 * lock.TTL())
 		require.NoError(t, lock.Err())
 	})
@@ -399,12 +394,12 @@ func TestRenew_DuringFailedExtend(t *testing.T) {
 // A failed renewal is retried within half a second, however long the TTL is.
 func TestRenew_RetryDelay(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{TTL: 3 * time.Minute}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		r.nodes[0].FailWith("pexpire", "BUSY Redis is busy running a script")
+	rig.Bubble(t, 1, redlock.Config{TTL: 3 * time.Minute}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		r.Nodes[0].FailWith("pexpire", "BUSY Redis is busy running a script")
 		faketime.Advance(time.Minute)
-		before := countCommands(r.nodes[0], "EVALSHA")
+		before := rig.CountCommands(r.Nodes[0], "EVALSHA")
 		faketime.Advance(10 * time.Second)
-		require.Equal(t, "renewals in 10s", countCommands(r.nodes[0], "EVALSHA")-before, 20)
+		require.Equal(t, "renewals in 10s", rig.CountCommands(r.Nodes[0], "EVALSHA")-before, 20)
 	})
 }

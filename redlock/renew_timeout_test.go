@@ -11,6 +11,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -22,23 +23,23 @@ const (
 var withSpecTimeout = redlock.Config{NodeTimeout: specTimeout}
 
 // onRenewedLock runs f with a renewed lock under specTimeout, on one node and on three, and on both transports.
-func onRenewedLock(t *testing.T, f func(t *testing.T, r *rig, lock *redlock.Lock)) {
+func onRenewedLock(t *testing.T, f func(t *testing.T, r *rig.Rig, lock *redlock.Lock)) {
 	t.Helper()
 	for _, n := range []int{1, 3} {
 		t.Run(fmt.Sprint(n, " nodes"), func(t *testing.T) {
-			onBothTransportsWith(t, n, withSpecTimeout, func(t *testing.T, r *rig) {
-				f(t, r, r.mustLock(r.Manager, "a", redlock.WithAutoRenew()))
+			rig.OnBothTransportsWith(t, n, withSpecTimeout, func(t *testing.T, r *rig.Rig) {
+				f(t, r, r.MustLock(r.Manager, "a", redlock.WithAutoRenew()))
 			})
 		})
 	}
 }
 
 // delayRenewal makes the nodes answer each command for "a" after d, and returns when the next renewal is sent.
-func delayRenewal(r *rig, d time.Duration) {
-	r.t.Helper()
-	sent, noteSent := context.WithCancel(r.t.Context())
+func delayRenewal(r *rig.Rig, d time.Duration) {
+	r.T.Helper()
+	sent, noteSent := context.WithCancel(r.T.Context())
 	defer noteSent()
-	each(r.nodes, func(n *fakeredis.Node) {
+	rig.Each(r.Nodes, func(n *fakeredis.Node) {
 		n.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if slices.Contains(c.Args, "a") {
 				noteSent()
@@ -47,14 +48,14 @@ func delayRenewal(r *rig, d time.Duration) {
 			return a
 		})
 	})
-	require.Receive(r.t, "a renewal", sent.Done())
+	require.Receive(r.T, "a renewal", sent.Done())
 }
 
 // Replies that outlast NodeTimeout fail calls, and still renew a lock.
 func TestRenew_SlowReplies(t *testing.T) {
 	t.Parallel()
-	onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
-		r.setRoundTrip(slowRoundTrip)
+	onRenewedLock(t, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
+		r.SetRoundTrip(slowRoundTrip)
 		for range 30 {
 			faketime.Advance(time.Second)
 			start := time.Now()
@@ -69,17 +70,17 @@ func TestRenew_SlowReplies(t *testing.T) {
 // Replies of 1.5s make a lock expire despite a longer TTL. It survives them with the settings of the manual.
 func TestRenew_CongestedNetwork(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig) {
-		advised := r.newManager(redlock.Config{
+	rig.Bubble(t, 1, redlock.Config{TTL: 30 * time.Second}, func(t *testing.T, r *rig.Rig) {
+		advised := r.NewManager(redlock.Config{
 			TTL: 30 * time.Second, NodeTimeout: 2 * time.Second,
-			Nodes: []redlock.Node{{Host: nodeHost(0), ConnectTimeout: 10 * time.Second}},
+			Nodes: []redlock.Node{{Host: rig.NodeHost(0), ConnectTimeout: 10 * time.Second}},
 		})
-		longerTTLOnly := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		lock := r.mustLock(advised, "b", redlock.WithAutoRenew())
-		r.setRoundTrip(1500 * time.Millisecond)
+		longerTTLOnly := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		lock := r.MustLock(advised, "b", redlock.WithAutoRenew())
+		r.SetRoundTrip(1500 * time.Millisecond)
 		faketime.Advance(2 * time.Minute)
 		require.ErrorIs(t, longerTTLOnly.Err(), redlock.ErrExpired)
-		r.nodes[0].KillClients() // it must also be able to connect again
+		r.Nodes[0].KillClients() // it must also be able to connect again
 		faketime.Advance(2 * time.Minute)
 		require.NoError(t, lock.Err())
 	})
@@ -94,10 +95,10 @@ func TestRenew_SlowDecidingNode(t *testing.T) {
 		"errors":   func(n *fakeredis.Node) { n.FailWith("evalsha", "OOM command not allowed") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig) {
-				lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-				fault(r.nodes[0])
-				r.nodes[1].SetDelay(0, slowRoundTrip)
+			rig.OnBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig.Rig) {
+				lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+				fault(r.Nodes[0])
+				r.Nodes[1].SetDelay(0, slowRoundTrip)
 				faketime.Advance(3 * lock.TTL())
 				require.NoError(t, lock.Err())
 			})
@@ -110,14 +111,14 @@ func TestRenew_RetryBesideSilentNode(t *testing.T) {
 	t.Parallel()
 	for _, cfg := range []redlock.Config{{TTL: time.Second, NodeTimeout: specTimeout}, {NodeTimeout: 2 * time.Second}} {
 		t.Run(cfg.NodeTimeout.String(), func(t *testing.T) {
-			onBothTransportsWith(t, 3, cfg, func(t *testing.T, r *rig) {
-				lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+			rig.OnBothTransportsWith(t, 3, cfg, func(t *testing.T, r *rig.Rig) {
+				lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 				require.NoError(t, lock.Extend(t.Context(), 0)) // the next renewal is due in about a third of the TTL
 				faketime.Advance(lock.TTL() / 4)
-				r.nodes[0].Pause()
-				r.nodes[1].FailWith("evalsha", "OOM command not allowed")
+				r.Nodes[0].Pause()
+				r.Nodes[1].FailWith("evalsha", "OOM command not allowed")
 				faketime.Advance(lock.TTL() / 10)
-				r.nodes[1].FailWith("evalsha", "")
+				r.Nodes[1].FailWith("evalsha", "")
 				faketime.Advance(3 * lock.TTL())
 				require.NoError(t, lock.Err())
 			})
@@ -128,7 +129,7 @@ func TestRenew_RetryBesideSilentNode(t *testing.T) {
 // The validity from a late reply counts from before the request.
 func TestRenew_LateReplyValidity(t *testing.T) {
 	t.Parallel()
-	onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+	onRenewedLock(t, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
 		validity := lock.Remaining()
 		delayRenewal(r, slowRoundTrip)
 		faketime.Advance(slowRoundTrip)
@@ -139,13 +140,13 @@ func TestRenew_LateReplyValidity(t *testing.T) {
 // A reply that arrives after the validity has ended does not revive a lock.
 func TestRenew_ReplyAfterExpiry(t *testing.T) {
 	t.Parallel()
-	onBothTransportsWith(t, 1, withSpecTimeout, func(t *testing.T, r *rig) {
-		lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(900*time.Millisecond))
-		r.mustExtend(lock, time.Second) // the next renewal is due after about 300ms
+	rig.OnBothTransportsWith(t, 1, withSpecTimeout, func(t *testing.T, r *rig.Rig) {
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew(), redlock.WithTTL(900*time.Millisecond))
+		r.MustExtend(lock, time.Second) // the next renewal is due after about 300ms
 		until := lock.Until()
-		r.nodes[0].SetDelay(0, 800*time.Millisecond)
+		r.Nodes[0].SetDelay(0, 800*time.Millisecond)
 		faketime.Advance(1150 * time.Millisecond)
-		r.requireKeys("a", 1) // the renewal has extended it
+		r.RequireKeys("a", 1) // the renewal has extended it
 		require.ErrorIs(t, lock.Err(), redlock.ErrExpired)
 		require.Equal(t, "Until", lock.Until(), until)
 	})
@@ -168,7 +169,7 @@ func TestRenew_WaitingCall(t *testing.T) {
 	} {
 		for _, age := range []time.Duration{10 * time.Millisecond, 60 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, " after ", age), func(t *testing.T) {
-				onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+				onRenewedLock(t, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
 					delayRenewal(r, 5*time.Second)
 					faketime.Advance(age)
 					want := specTimeout
@@ -187,9 +188,9 @@ func TestRenew_WaitingCall(t *testing.T) {
 // A lock expires on time while its renewal waits for silent nodes.
 func TestRenew_SilentNodes(t *testing.T) {
 	t.Parallel()
-	onRenewedLock(t, func(t *testing.T, r *rig, lock *redlock.Lock) {
+	onRenewedLock(t, func(t *testing.T, r *rig.Rig, lock *redlock.Lock) {
 		until := lock.Until()
-		each(r.nodes, (*fakeredis.Node).Pause)
+		rig.Each(r.Nodes, (*fakeredis.Node).Pause)
 		requirelock.Ended(t, lock, redlock.ErrExpired)
 		require.Equal(t, "delay of Done after Until", time.Since(until), 0)
 	})
@@ -202,9 +203,9 @@ func TestRenew_DeadConnectionWithTimeout(t *testing.T) {
 		cfg := redlock.Config{NodeTimeout: timeout, TTL: max(3*time.Second, 10*timeout)}
 		for _, n := range []int{1, 3} {
 			t.Run(fmt.Sprint(timeout, " on ", n), func(t *testing.T) {
-				onBothTransportsWith(t, n, cfg, func(t *testing.T, r *rig) {
-					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-					each(r.nodes, (*fakeredis.Node).DropConnections)
+				rig.OnBothTransportsWith(t, n, cfg, func(t *testing.T, r *rig.Rig) {
+					lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+					rig.Each(r.Nodes, (*fakeredis.Node).DropConnections)
 					faketime.Advance(3 * lock.TTL())
 					requirelock.Held(t, lock)
 				})
@@ -216,15 +217,15 @@ func TestRenew_DeadConnectionWithTimeout(t *testing.T) {
 // Once a majority has replied, a silent node delays a repair only for NodeTimeout.
 func TestRenew_RepairAfterTimeout(t *testing.T) {
 	t.Parallel()
-	onBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig) {
-		r.connect()
+	rig.OnBothTransportsWith(t, 3, withSpecTimeout, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
 		faketime.Advance(10 * time.Second) // a repair would wait for a node that has just connected
-		r.lockOnBareMajority(redlock.WithAutoRenew())
-		r.nodes[0].Pause()
+		r.LockOnBareMajority(redlock.WithAutoRenew())
+		r.Nodes[0].Pause()
 		delayRenewal(r, 0)
 		faketime.Advance(specTimeout - 1)
-		r.requireKeys("a", 2)
+		r.RequireKeys("a", 2)
 		faketime.Advance(1)
-		r.requireKeys("a", 3)
+		r.RequireKeys("a", 3)
 	})
 }

@@ -12,31 +12,32 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // resumeElsewhere has another manager resume lock, with renewal.
-func resumeElsewhere(r *rig, lock *redlock.Lock) (successor *redlock.Lock) {
-	r.t.Helper()
-	m := r.newManager(redlock.Config{TTL: 2 * time.Second})
-	successor, err := m.Resume(r.t.Context(), "a", lock.Token(), redlock.WithAutoRenew())
-	require.NoError(r.t, err)
+func resumeElsewhere(r *rig.Rig, lock *redlock.Lock) (successor *redlock.Lock) {
+	r.T.Helper()
+	m := r.NewManager(redlock.Config{TTL: 2 * time.Second})
+	successor, err := m.Resume(r.T.Context(), "a", lock.Token(), redlock.WithAutoRenew())
+	require.NoError(r.T, err)
 	return successor
 }
 
 // requireStaysHeld requires that holder is valid and on every node after 10s.
-func requireStaysHeld(r *rig, holder *redlock.Lock) {
-	r.t.Helper()
+func requireStaysHeld(r *rig.Rig, holder *redlock.Lock) {
+	r.T.Helper()
 	faketime.Advance(10 * time.Second)
-	require.NoError(r.t, holder.Err())
-	r.requireKeys("a", len(r.nodes))
+	require.NoError(r.T, holder.Err())
+	r.RequireKeys("a", len(r.Nodes))
 }
 
 // Resume returns a lock for a resource and token that can be extended and released like any other.
 func TestResume_Lifecycle(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		r.setKeys(8*time.Second, 8*time.Second, 8*time.Second)
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(8*time.Second, 8*time.Second, 8*time.Second)
 		lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithCarry("carried"))
 		require.NoError(t, err)
 		require.Equal(t, "Valid", lock.Valid(), true)
@@ -48,10 +49,10 @@ func TestResume_Lifecycle(t *testing.T) {
 		}
 		require.NoError(t, lock.Extend(t.Context(), 0))
 		faketime.Advance(0) // a majority is enough for Extend
-		require.Equal(t, "PTTL", r.nodes[0].PTTL("a"), 10*time.Second)
-		r.mustUnlock(lock)
+		require.Equal(t, "PTTL", r.Nodes[0].PTTL("a"), 10*time.Second)
+		r.MustUnlock(lock)
 		faketime.Advance(time.Second)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
@@ -59,7 +60,7 @@ func TestResume_Lifecycle(t *testing.T) {
 func TestResume_Validity(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
-		kept []time.Duration // in seconds, see setKeys
+		kept []time.Duration // in seconds, see Rig.SetKeys
 		want time.Duration   // 0: no expiry
 	}{
 		{[]time.Duration{5, 7, 6}, 6},
@@ -68,13 +69,13 @@ func TestResume_Validity(t *testing.T) {
 		{[]time.Duration{5, 0, 0}, 0},
 		{[]time.Duration{9, 8, 7, 6}, 7},
 	} {
-		bubble(t, len(row.kept), redlock.Config{Margin: time.Second, DriftFactor: 0.1}, func(t *testing.T, r *rig) {
-			r.connect()
+		rig.Bubble(t, len(row.kept), redlock.Config{Margin: time.Second, DriftFactor: 0.1}, func(t *testing.T, r *rig.Rig) {
+			r.Connect()
 			for i := range row.kept {
 				row.kept[i] *= time.Second
 			}
-			r.setKeys(row.kept...)
-			each(r.nodes, func(node *fakeredis.Node) { node.SetDelay(0, 100*time.Millisecond) })
+			r.SetKeys(row.kept...)
+			rig.Each(r.Nodes, func(node *fakeredis.Node) { node.SetDelay(0, 100*time.Millisecond) })
 			start := time.Now()
 			lock, err := r.Resume(t.Context(), "a", "mine", redlock.WithTTL(20*time.Second))
 			require.NoError(t, err)
@@ -91,23 +92,23 @@ func TestResume_Validity(t *testing.T) {
 // Resume fails with ErrNotHeld and changes nothing unless a majority has the token.
 func TestResume_NotHeld(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
 		for name, set := range map[string]func(){
 			"free":          func() {},
-			"another's":     func() { r.setKeys(-1, -1, -1) },
-			"on a minority": func() { r.setKeys(time.Minute) },
-			"a part of it":  func() { r.setKeys(-1, -1); r.nodes[2].Set("a", "mine2", 0) },
-			"no string":     func() { r.nodes[0].Do("RPUSH", "a", "mine"); r.nodes[1].Do("RPUSH", "a", "mine") },
+			"another's":     func() { r.SetKeys(-1, -1, -1) },
+			"on a minority": func() { r.SetKeys(time.Minute) },
+			"a part of it":  func() { r.SetKeys(-1, -1); r.Nodes[2].Set("a", "mine2", 0) },
+			"no string":     func() { r.Nodes[0].Do("RPUSH", "a", "mine"); r.Nodes[1].Do("RPUSH", "a", "mine") },
 		} {
-			each(r.nodes, (*fakeredis.Node).FlushAll)
+			rig.Each(r.Nodes, (*fakeredis.Node).FlushAll)
 			set()
-			before := fmt.Sprint(r.nodes[0].Do("DUMP", "a"), r.nodes[1].Do("DUMP", "a"), r.nodes[2].Do("DUMP", "a"))
+			before := fmt.Sprint(r.Nodes[0].Do("DUMP", "a"), r.Nodes[1].Do("DUMP", "a"), r.Nodes[2].Do("DUMP", "a"))
 			_, err := r.Resume(t.Context(), "a", "mine")
 			if !errors.Is(err, redlock.ErrNotHeld) || errors.Is(err, redlock.ErrExpired) || errors.Is(err, redlock.ErrNoQuorum) {
 				t.Errorf("%s: Resume = %v, want ErrNotHeld only", name, err)
 			}
 			faketime.Advance(time.Second)
-			if fmt.Sprint(r.nodes[0].Do("DUMP", "a"), r.nodes[1].Do("DUMP", "a"), r.nodes[2].Do("DUMP", "a")) != before {
+			if fmt.Sprint(r.Nodes[0].Do("DUMP", "a"), r.Nodes[1].Do("DUMP", "a"), r.Nodes[2].Do("DUMP", "a")) != before {
 				t.Errorf("%s: Resume changed a key", name)
 			}
 		}
@@ -117,13 +118,13 @@ func TestResume_NotHeld(t *testing.T) {
 // Resume fails with ErrNoQuorum only if the missing replies could change the result.
 func TestResume_NoQuorum(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(time.Minute, -1, time.Minute)
-		r.nodes[2].Kill()
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(time.Minute, -1, time.Minute)
+		r.Nodes[2].Kill()
 		_, err := r.Resume(t.Context(), "a", "mine")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
 		require.NotErrorIs(t, err, redlock.ErrNotHeld)
-		r.setKeys(-1)
+		r.SetKeys(-1)
 		_, err = r.Resume(t.Context(), "a", "mine")
 		require.ErrorIs(t, err, redlock.ErrNotHeld)
 	})
@@ -133,11 +134,11 @@ func TestResume_NoQuorum(t *testing.T) {
 // token.
 func TestResume_AlreadyHeld(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string][]redlock.LockOption{
 		"random token": nil, "chosen token": {redlock.WithToken("mine")},
-	}, func(t *testing.T, r *rig, opts []redlock.LockOption) {
-		token := r.mustLock(r.Manager, "a", opts...).Token()
-		each(r.nodes, (*fakeredis.Node).Pause)
+	}, func(t *testing.T, r *rig.Rig, opts []redlock.LockOption) {
+		token := r.MustLock(r.Manager, "a", opts...).Token()
+		rig.Each(r.Nodes, (*fakeredis.Node).Pause)
 		start := time.Now()
 		_, resumed := r.Resume(t.Context(), "a", token)
 		_, tried := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
@@ -150,7 +151,7 @@ func TestResume_AlreadyHeld(t *testing.T) {
 		if !errors.Is(resumed, redlock.ErrAlreadyHeld) || opts != nil && time.Since(start) > 0 {
 			t.Errorf("Resume = %v after %v, want ErrAlreadyHeld without a request", resumed, time.Since(start))
 		}
-		each(r.nodes, (*fakeredis.Node).Resume)
+		rig.Each(r.Nodes, (*fakeredis.Node).Resume)
 		faketime.Advance(15 * time.Second) // the keys of the unanswered attempts expire
 	})
 }
@@ -159,32 +160,32 @@ func TestResume_AlreadyHeld(t *testing.T) {
 // every node.
 func TestResume_AfterRestart(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"free": func(*fakeredis.Node) {}, "dead": (*fakeredis.Node).Kill, "silent": (*fakeredis.Node).Pause,
-	}, func(t *testing.T, r *rig, third func(*fakeredis.Node)) {
-		r.setKeys(0, 0, 0)
-		r.connect()
-		third(r.nodes[2])
+	}, func(t *testing.T, r *rig.Rig, third func(*fakeredis.Node)) {
+		r.SetKeys(0, 0, 0)
+		r.Connect()
+		third(r.Nodes[2])
 		_, err := r.TryLock(t.Context(), "a", redlock.WithToken("mine"))
 		require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
 		lock, err := r.Resume(t.Context(), "a", "mine")
 		require.NoError(t, err)
-		r.mustUnlock(lock)
-		r.clearFaults(2)
-		faketime.Advance(cleanupTime)
-		r.requireKeys("a", 0)
+		r.MustUnlock(lock)
+		r.ClearFaults(2)
+		faketime.Advance(rig.CleanupTime)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Resume keeps the token intact when only some nodes store a fencing token with it.
 func TestResume_MixedFences(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Set("a", "job1\x1f42", time.Minute)
-		r.nodes[1].Set("a", "job1", time.Minute)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Set("a", "job1\x1f42", time.Minute)
+		r.Nodes[1].Set("a", "job1", time.Minute)
 		lock, err := r.Resume(t.Context(), "a", "job1")
 		require.NoError(t, err)
-		r.mustExtend(lock, time.Hour)
+		r.MustExtend(lock, time.Hour)
 		faketime.Advance(time.Second)
 	})
 }
@@ -192,7 +193,7 @@ func TestResume_MixedFences(t *testing.T) {
 // Resume returns at its deadline.
 func TestResume_Deadline(t *testing.T) {
 	t.Parallel()
-	requireDeadline(t, func(ctx context.Context, r *rig, _ *redlock.Lock) error {
+	requireDeadline(t, func(ctx context.Context, r *rig.Rig, _ *redlock.Lock) error {
 		_, err := r.Resume(ctx, "b", "mine")
 		return err
 	})
@@ -201,8 +202,8 @@ func TestResume_Deadline(t *testing.T) {
 // Resume looks for the token only under the resource that it is given.
 func TestResume_OtherResource(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(0, 0, 0)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(0, 0, 0)
 		_, err := r.Resume(t.Context(), "b", "mine")
 		require.ErrorIs(t, err, redlock.ErrNotHeld)
 	})
@@ -211,10 +212,10 @@ func TestResume_OtherResource(t *testing.T) {
 // The token of an ended lock is not held, also while others read.
 func TestResume_BesideReaders(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		expired := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		expired := r.MustLock(r.Manager, "a")
 		faketime.Advance(expired.TTL() + time.Second)
-		reader := r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
+		reader := r.MustLock(r.NewManager(redlock.Config{}), "a", asReader)
 		_, err := r.Resume(t.Context(), "a", expired.Token())
 		require.ErrorIs(t, err, redlock.ErrNotHeld)
 		require.Equal(t, "the error is a ConfigError", errors.As(err, new(*redlock.ConfigError)), false)

@@ -17,6 +17,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -58,20 +59,20 @@ func requireErrorHidesPassword(t *testing.T, m *redlock.Manager) {
 			t.Fatalf("TryLock = %v, want an error without the credentials", err)
 		}
 		require.Equal(t, "failed nodes", require.ErrorAs[*redlock.QuorumError](t, err).Failed, 1)
-		faketime.Advance(cleanupTime)
+		faketime.Advance(rig.CleanupTime)
 	}
 }
 
 // No way of printing a lock, a state or an error shows a whole token.
 func TestSecret_Token(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		token := "correct-horse-battery-staple"
-		lock := r.mustLock(r.Manager, "a", redlock.WithToken(token))
+		lock := r.MustLock(r.Manager, "a", redlock.WithToken(token))
 		state, err := r.Inspect(t.Context(), "a")
 		require.NoError(t, err)
 		require.Equal(t, "state.Token", state.Token, token)
-		each(r.nodes, func(node *fakeredis.Node) {
+		rig.Each(r.Nodes, func(node *fakeredis.Node) {
 			node.FailWith("evalsha", "ERR unknown command 'EVALSHA', with args beginning with: '"+token+"'")
 		})
 		failed := lock.Extend(t.Context(), 0)
@@ -130,13 +131,13 @@ func TestSecret_NodeName(t *testing.T) {
 // An error reply that repeats the arguments of AUTH does not reveal the password.
 func TestSecret_EchoedByServer(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		for _, command := range []string{"HELLO", "AUTH"} {
-			r.nodes[0].FailWith(command, "ERR unknown command `"+command+"`, with args beginning with: `us3r`, `s3cret`, ")
+			r.Nodes[0].FailWith(command, "ERR unknown command `"+command+"`, with args beginning with: `us3r`, `s3cret`, ")
 		}
 		for _, user := range []string{"", "us3r"} {
 			node := redlock.Node{Host: "10.0.0.1", Username: user, Password: "s3cret"}
-			requireErrorHidesPassword(t, r.newManager(redlock.Config{Nodes: []redlock.Node{node}}))
+			requireErrorHidesPassword(t, r.NewManager(redlock.Config{Nodes: []redlock.Node{node}}))
 		}
 	})
 }
@@ -149,9 +150,9 @@ func TestSecret_URIAsClientAddress(t *testing.T) {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: &net.DNSError{Err: "no such host", Name: address}}
 	}
 	for _, address := range []string{"redis://us3r:s3cret@h:1", "us3r:s3cret@h:1", "s3cret@h.invalid:1"} {
-		bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-			client := redlock.Client(r.newClient(redis.Options{Addr: address, Dialer: fails}))
-			requireErrorHidesPassword(t, r.newManager(redlock.Config{Nodes: []redlock.Node{client}}))
+		rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			client := redlock.Client(r.NewClient(redis.Options{Addr: address, Dialer: fails}))
+			requireErrorHidesPassword(t, r.NewManager(redlock.Config{Nodes: []redlock.Node{client}}))
 		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -19,16 +20,16 @@ func promote(n *fakeredis.Node) {
 
 // switchTo makes Sentinels report a node as the master of an epoch, without an announcement.
 func switchTo(fakes []*fakeredis.Sentinel, node, epoch int) {
-	each(fakes, func(f *fakeredis.Sentinel) { f.SetMaster(nodeAddress(node), epoch) })
+	rig.Each(fakes, func(f *fakeredis.Sentinel) { f.SetMaster(rig.NodeAddress(node), epoch) })
 }
 
 // failoverStages are what the Sentinels can report once the second node has been promoted in epoch 2.
 var failoverStages = map[string]func(fakes []*fakeredis.Sentinel){
 	"all have switched":     func(fakes []*fakeredis.Sentinel) { switchTo(fakes, 1, 2) },
 	"one has switched":      func(fakes []*fakeredis.Sentinel) { switchTo(fakes[2:], 1, 2) },
-	"only the leader knows": func(fakes []*fakeredis.Sentinel) { fakes[1].LeadFailover(nodeAddress(1), 2) },
+	"only the leader knows": func(fakes []*fakeredis.Sentinel) { fakes[1].LeadFailover(rig.NodeAddress(1), 2) },
 	"the leader waits for a replica": func(fakes []*fakeredis.Sentinel) {
-		fakes[0].LeadFailover(nodeAddress(1), 2)
+		fakes[0].LeadFailover(rig.NodeAddress(1), 2)
 		switchTo(fakes[1:], 1, 2)
 	},
 }
@@ -40,11 +41,11 @@ func TestSentinel_FirstConnection(t *testing.T) {
 	for name, report := range failoverStages {
 		for _, delay := range []time.Duration{0, 500 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, "/", delay), func(t *testing.T) {
-				behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes []*fakeredis.Sentinel) {
+				rig.BehindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig.Rig, fakes []*fakeredis.Sentinel) {
 					switchTo(fakes, 0, 1)
-					lock := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
+					lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
 					faketime.Advance(time.Minute + time.Millisecond) // just after the holder has polled the Sentinels
-					promote(r.nodes[1])
+					promote(r.Nodes[1])
 					report(fakes)
 					faketime.Advance(delay)
 					require.NoError(t, lock.Err())
@@ -61,24 +62,24 @@ func TestSentinel_FirstWait(t *testing.T) {
 	type sentinels = []*fakeredis.Sentinel
 	const recent, settled = 500 * time.Millisecond, 5 * time.Second
 	switchAll := failoverStages["all have switched"]
-	resetAll := func(fakes sentinels) { each(fakes, (*fakeredis.Sentinel).Reset) }
+	resetAll := func(fakes sentinels) { rig.Each(fakes, (*fakeredis.Sentinel).Reset) }
 	for name, c := range map[string]struct {
 		notPromoted   bool
 		before, after func(sentinels) // the time of age passes between them; after may be nil
 		age, want     time.Duration
 	}{
-		"recent":                         {before: switchAll, age: recent, want: failoverGrace - recent},
+		"recent":                         {before: switchAll, age: recent, want: rig.FailoverGrace - recent},
 		"settled":                        {before: switchAll, age: settled},
 		"the leader waits for a replica": {before: failoverStages["the leader waits for a replica"], age: settled},
 		"a failover that will abort": {
-			before: switchAll, age: settled, after: func(fakes sentinels) { fakes[0].LeadFailover(nodeAddress(1), 2) },
+			before: switchAll, age: settled, after: func(fakes sentinels) { fakes[0].LeadFailover(rig.NodeAddress(1), 2) },
 		},
 		"one has restarted": {before: switchAll, age: settled, after: func(fakes sentinels) { fakes[0].Reset() }},
 		"one has the address from an earlier epoch": {
 			before: func(fakes sentinels) { switchTo(fakes[:1], 1, 1) },
 			age:    settled,
 			after:  func(fakes sentinels) { switchTo(fakes[1:], 1, 3) },
-			want:   failoverGrace,
+			want:   rig.FailoverGrace,
 		},
 		"all have restarted, and know of no failover": {
 			before: func(fakes sentinels) { switchTo(fakes, 1, 0) }, age: settled, after: resetAll,
@@ -88,10 +89,10 @@ func TestSentinel_FirstWait(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			behindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig, fakes sentinels) {
+			rig.BehindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig.Rig, fakes sentinels) {
 				faketime.Advance(time.Minute)
 				if !c.notPromoted {
-					promote(r.nodes[1])
+					promote(r.Nodes[1])
 				}
 				c.before(fakes)
 				faketime.Advance(c.age)
@@ -99,7 +100,7 @@ func TestSentinel_FirstWait(t *testing.T) {
 					c.after(fakes)
 				}
 				r.Manager = managerOn(r, sentinelKinds["address"])
-				require.Equal(t, "the wait", r.timeLock(r.Manager), c.want)
+				require.Equal(t, "the wait", timeLock(r, r.Manager), c.want)
 				requireMaster(r, 1)
 			})
 		})

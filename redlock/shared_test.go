@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,42 +13,17 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
-const readersMarker = "\x1ereaders"
-
 var asReader = redlock.WithShared()
 
-// readersKey returns the name of the set of readers of key, or "" if n has none.
-func readersKey(n *fakeredis.Node, key string) string {
-	for _, name := range n.Keys() {
-		if strings.HasSuffix(name, "}:readers:"+key) {
-			return name
-		}
-	}
-	return ""
-}
-
-// readerTTL reports whether n has a live entry for a reader, and how long that lasts.
-func readerTTL(n *fakeredis.Node, key, token string) (left time.Duration, present bool) {
-	score := strings.Fields(n.Do("ZSCORE", readersKey(n, key), token))
-	if len(score) < 2 {
-		return 0, false
-	}
-	now := strings.Fields(n.Do("TIME"))
-	expiry, _ := strconv.ParseInt(score[1], 10, 64)
-	seconds, _ := strconv.ParseInt(now[2], 10, 64)
-	micros, _ := strconv.ParseInt(now[4], 10, 64)
-	left = time.UnixMilli(expiry + 1).Sub(time.Unix(seconds, 1000*micros))
-	return left, left > 0
-}
-
-func (r *rig) requireNoKeys() {
-	r.t.Helper()
-	for _, n := range r.nodes {
+func requireNoKeys(r *rig.Rig) {
+	r.T.Helper()
+	for _, n := range r.Nodes {
 		if keys := n.Keys(); len(keys) > 0 {
-			r.t.Fatalf("keys = %q, want none", keys)
+			r.T.Fatalf("keys = %q, want none", keys)
 		}
 	}
 }
@@ -58,16 +31,16 @@ func (r *rig) requireNoKeys() {
 // Readers share a resource, exclude a writer until the last has released, and leave no key.
 func TestShared_Exclusion(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		other := r.newManager(redlock.Config{})
-		readers := []*redlock.Lock{r.mustLock(r.Manager, "a", asReader), r.mustLock(other, "a", asReader)}
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		other := r.NewManager(redlock.Config{})
+		readers := []*redlock.Lock{r.MustLock(r.Manager, "a", asReader), r.MustLock(other, "a", asReader)}
 		for _, reader := range readers {
 			requirelock.Taken(t, other, "a")
 			requirelock.Held(t, reader)
-			r.mustUnlock(reader)
+			r.MustUnlock(reader)
 		}
-		r.requireNoKeys()
-		r.mustLock(other, "a")
+		requireNoKeys(r)
+		r.MustLock(other, "a")
 		_, err := r.TryLock(t.Context(), "a", asReader)
 		require.ErrorIs(t, err, redlock.ErrTaken)
 	})
@@ -76,83 +49,83 @@ func TestShared_Exclusion(t *testing.T) {
 // The readers of one manager extend and release only their own entries, and Close releases the rest.
 func TestShared_OneManager(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		var all []*redlock.Lock
 		for range 6 {
-			all = append(all, r.mustLock(r.Manager, "a", asReader))
+			all = append(all, r.MustLock(r.Manager, "a", asReader))
 		}
 		require.Equal(t, "len(Held)", len(r.Held()), 6)
-		r.mustExtend(all[0], time.Hour)
-		r.mustUnlock(all[1])
+		r.MustExtend(all[0], time.Hour)
+		r.MustUnlock(all[1])
 		for i, want := range []time.Duration{time.Hour, 0, 10 * time.Second} {
-			left, _ := readerTTL(r.nodes[0], "a", all[i].Token())
+			left, _ := rig.ReaderTTL(r.Nodes[0], "a", all[i].Token())
 			require.Between(t, fmt.Sprint("TTL of reader ", i), left, want, want+time.Millisecond)
 		}
 		requirelock.Held(t, all[2])
 		require.NoError(t, r.Close(t.Context()))
-		r.requireNoKeys()
+		requireNoKeys(r)
 	})
 }
 
 // The renewals of others do not keep a crashed reader alive.
 func TestShared_CrashedReader(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		require.NoError(t, r.mustLock(r.Manager, "a", asReader).Detach())
-		live := r.mustLock(r.Manager, "a", asReader, redlock.WithAutoRenew())
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		require.NoError(t, r.MustLock(r.Manager, "a", asReader).Detach())
+		live := r.MustLock(r.Manager, "a", asReader, redlock.WithAutoRenew())
 		faketime.Advance(time.Minute)
 		state, err := r.Inspect(t.Context(), "a")
 		require.NoError(t, err)
 		require.Equal(t, "Reading", state.Reading, 1)
-		require.Equal(t, "entries", r.nodes[0].Do("ZCARD", readersKey(r.nodes[0], "a")), ":1\r\n")
-		r.mustUnlock(live)
-		r.requireNoKeys()
+		require.Equal(t, "entries", r.Nodes[0].Do("ZCARD", rig.ReadersKey(r.Nodes[0], "a")), ":1\r\n")
+		r.MustUnlock(live)
+		requireNoKeys(r)
 	})
 }
 
 // A short TTL cuts neither another reader's long one nor the reader's own. The keys end with the last that remains.
 func TestShared_DifferentTTLs(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		long := r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Hour))
-		short := r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Second))
-		r.mustExtend(short, 2*time.Second)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		long := r.MustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Hour))
+		short := r.MustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Second))
+		r.MustExtend(short, 2*time.Second)
 		require.NoError(t, long.Extend(t.Context(), time.Second))
 		faketime.Advance(time.Minute)
 		requirelock.Taken(t, r.Manager, "a")
 		requirelock.Held(t, long)
-		r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Second))
-		r.mustUnlock(long)
+		r.MustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Second))
+		r.MustUnlock(long)
 		requirelock.Taken(t, r.Manager, "a")
 		faketime.Advance(time.Second + 2*time.Millisecond)
-		r.requireNoKeys()
+		requireNoKeys(r)
 	})
 }
 
 // A reader that has lost either key is not revived, even by the marker of a later reader.
 func TestShared_Lost(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
-		"ForceUnlock": func(r *rig) {
-			require.NoError(r.t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a"))
-			r.requireNoKeys()
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*rig.Rig){
+		"ForceUnlock": func(r *rig.Rig) {
+			require.NoError(r.T, r.NewManager(redlock.Config{}).ForceUnlock(r.T.Context(), "a"))
+			requireNoKeys(r)
 		},
-		"marker": func(r *rig) { each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", "a") }) },
-		"readers": func(r *rig) {
-			each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", readersKey(n, "a")) })
-			r.mustUnlock(r.mustLock(r.Manager, "a", asReader))
+		"marker": func(r *rig.Rig) { rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Do("DEL", "a") }) },
+		"readers": func(r *rig.Rig) {
+			rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Do("DEL", rig.ReadersKey(n, "a")) })
+			r.MustUnlock(r.MustLock(r.Manager, "a", asReader))
 		},
-	}, func(t *testing.T, r *rig, remove func(*rig)) {
-		m := r.newManager(redlock.Config{})
-		during, after := r.mustLock(m, "a", asReader), r.mustLock(m, "a", asReader)
+	}, func(t *testing.T, r *rig.Rig, remove func(*rig.Rig)) {
+		m := r.NewManager(redlock.Config{})
+		during, after := r.MustLock(m, "a", asReader), r.MustLock(m, "a", asReader)
 		remove(r)
-		writer := r.mustLock(r.Manager, "a")
+		writer := r.MustLock(r.Manager, "a")
 		faketime.Advance(time.Second)
 		_, err := during.IsHeld(t.Context())
 		require.ErrorIs(t, err, redlock.ErrLost)
 		requirelock.Held(t, writer)
-		r.mustUnlock(writer)
-		next := r.mustLock(r.Manager, "a", asReader)
+		r.MustUnlock(writer)
+		next := r.MustLock(r.Manager, "a", asReader)
 		require.ErrorIs(t, after.Extend(t.Context(), 0), redlock.ErrLost)
 		requirelock.Held(t, next)
 	})
@@ -161,11 +134,11 @@ func TestShared_Lost(t *testing.T) {
 // Whoever creates the marker deletes the readers of the previous one.
 func TestShared_NewMarker(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		old := r.mustLock(r.newManager(redlock.Config{}), "a", asReader)
-		each(r.nodes, func(n *fakeredis.Node) { n.Do("DEL", "a") })
-		r.mustUnlock(r.mustLock(r.Manager, "a"))
-		r.mustLock(r.Manager, "a", asReader)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		old := r.MustLock(r.NewManager(redlock.Config{}), "a", asReader)
+		rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Do("DEL", "a") })
+		r.MustUnlock(r.MustLock(r.Manager, "a"))
+		r.MustLock(r.Manager, "a", asReader)
 		require.ErrorIs(t, old.Extend(t.Context(), 0), redlock.ErrLost)
 	})
 }
@@ -173,10 +146,10 @@ func TestShared_NewMarker(t *testing.T) {
 // A reader whose entry has expired on the nodes is lost, although others keep the marker.
 func TestShared_EntryExpired(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.mustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Hour))
-		short := r.mustLock(r.Manager, "a", asReader)
-		r.net.AdvanceClocks(time.Minute)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.MustLock(r.Manager, "a", asReader, redlock.WithTTL(time.Hour))
+		short := r.MustLock(r.Manager, "a", asReader)
+		r.Net.AdvanceClocks(time.Minute)
 		require.ErrorIs(t, short.Extend(t.Context(), 0), redlock.ErrLost)
 	})
 }
@@ -184,37 +157,37 @@ func TestShared_EntryExpired(t *testing.T) {
 // ForceUnlock ends the manager's own readers at once.
 func TestShared_ForceUnlock(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		all := []*redlock.Lock{r.mustLock(r.Manager, "a", asReader), r.mustLock(r.Manager, "a", asReader)}
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		all := []*redlock.Lock{r.MustLock(r.Manager, "a", asReader), r.MustLock(r.Manager, "a", asReader)}
 		require.NoError(t, r.ForceUnlock(t.Context(), "a"))
-		each(all, func(l *redlock.Lock) { require.ErrorIs(t, l.Err(), redlock.ErrLost) })
-		r.requireNoKeys()
+		rig.Each(all, func(l *redlock.Lock) { require.ErrorIs(t, l.Err(), redlock.ErrLost) })
+		requireNoKeys(r)
 	})
 }
 
 // A renewed reader is repaired, also while a writer waits, and so survives a rolling restart.
 func TestShared_Repair(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		reader := r.mustLock(r.Manager, "a", asReader, redlock.WithAutoRenew())
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		reader := r.MustLock(r.Manager, "a", asReader, redlock.WithAutoRenew())
 		writer := enqueue(r, 1)[0]
-		for _, n := range r.nodes {
+		for _, n := range r.Nodes {
 			n.StartEmpty()
 			faketime.Advance(10 * time.Second)
 		}
 		requirelock.Held(t, reader)
-		r.requireKeys("a", 3)
-		handOver(r, reader, writer, rtt)
+		r.RequireKeys("a", 3)
+		handOver(r, reader, writer, rig.RTT)
 	})
 }
 
 // Readers that keep trying in vain do not keep a writer from being repaired.
 func TestShared_WriterRepair(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(20 * time.Millisecond)
-		writer := r.mustLock(r.Manager, "a", redlock.WithAutoRenew())
-		other := r.newManager(redlock.Config{})
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(20 * time.Millisecond)
+		writer := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		other := r.NewManager(redlock.Config{})
 		ctx, cancel := context.WithCancel(t.Context())
 		var readers sync.WaitGroup
 		defer readers.Wait()
@@ -228,9 +201,9 @@ func TestShared_WriterRepair(t *testing.T) {
 			})
 		}
 		faketime.Advance(100 * time.Millisecond)
-		r.nodes[2].FlushAll()
+		r.Nodes[2].FlushAll()
 		faketime.Advance(5 * time.Second)
-		require.Equal(t, "value on the flushed node", r.nodes[2].Get("a"), writer.Token())
+		require.Equal(t, "value on the flushed node", r.Nodes[2].Get("a"), writer.Token())
 	})
 }
 
@@ -238,12 +211,12 @@ func TestShared_WriterRepair(t *testing.T) {
 func TestShared_ForceUnlockWriter(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []time.Duration{time.Millisecond, 3 * time.Millisecond, 20 * time.Millisecond} {
-		bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-			r.setRoundTrip(rtt)
-			r.connect()
-			r.nodes[2].Set("a", readersMarker, time.Minute)
-			r.mustLock(r.newManager(redlock.Config{}), "a")
-			r.nodes[2].SetDelay(delay, delay)
+		rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			r.SetRoundTrip(rig.RTT)
+			r.Connect()
+			r.Nodes[2].Set("a", rig.ReadersMarker, time.Minute)
+			r.MustLock(r.NewManager(redlock.Config{}), "a")
+			r.Nodes[2].SetDelay(delay, delay)
 			reader, writer := enqueue(r, 1, asReader)[0], enqueue(r, 1)[0]
 			require.NoError(t, r.ForceUnlock(t.Context(), "a"))
 			faketime.Advance(100 * time.Millisecond)
@@ -256,42 +229,42 @@ func TestShared_ForceUnlockWriter(t *testing.T) {
 // A reader needs a majority, and one that misses it leaves no key.
 func TestShared_Minority(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setKeys(-1, -1)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetKeys(-1, -1)
 		_, err := r.TryLock(t.Context(), "a", asReader)
 		require.ErrorIs(t, err, redlock.ErrTaken)
-		faketime.Advance(rtt)
-		r.requireExecuted("a", 3)
-		require.Equal(t, "keys on the free node", len(r.nodes[2].Keys()), 0)
+		faketime.Advance(rig.RTT)
+		r.RequireExecuted("a", 3)
+		require.Equal(t, "keys on the free node", len(r.Nodes[2].Keys()), 0)
 	})
 }
 
 // The restart guard keeps a reader from counting on a node that has restarted.
 func TestShared_Guard(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{RestartGuard: 10 * time.Second}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{RestartGuard: 10 * time.Second}, func(t *testing.T, r *rig.Rig) {
 		require.NoError(t, r.Admit(t.Context()))
-		r.mustExtend(r.mustLock(r.Manager, "b", asReader, redlock.WithTTL(time.Second)), 10*time.Second)
-		r.mustLock(r.Manager, "a")
-		r.nodes[0].FlushAll()
+		r.MustExtend(r.MustLock(r.Manager, "b", asReader, redlock.WithTTL(time.Second)), 10*time.Second)
+		r.MustLock(r.Manager, "a")
+		r.Nodes[0].FlushAll()
 		_, err := r.TryLock(t.Context(), "a", asReader)
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		r.requireKeys("a", 0)
+		r.RequireKeys("a", 0)
 	})
 }
 
 // Readers and writers are served in order. Consecutive readers enter together, and a new one waits for the writer.
 func TestShared_Order(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 5, rarePolling, holders, func(t *testing.T, r *rig, hold acquirer) {
-		r.setRoundTrip(rtt)
+	rig.ForEachCase(t, 5, rarePolling, holders, func(t *testing.T, r *rig.Rig, hold acquirer) {
+		r.SetRoundTrip(rig.RTT)
 		held := hold(r)
 		first, writer, last := enqueue(r, 10, asReader), enqueue(r, 1)[0], enqueue(r, 3, asReader)
 		enter := func(held *redlock.Lock, readers []queued) (all []*redlock.Lock) {
 			start := time.Now()
 			go func() { _ = held.Unlock(context.Background()) }()
 			for _, reader := range readers {
-				all = append(all, requireTurn(r, reader, 5*rtt-time.Since(start)))
+				all = append(all, requireTurn(r, reader, 5*rig.RTT-time.Since(start)))
 			}
 			return all
 		}
@@ -299,54 +272,54 @@ func TestShared_Order(t *testing.T) {
 		_, err := r.TryLock(t.Context(), "a", asReader)
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.ErrorContains(t, err, "a writer is waiting")
-		each(readers[1:], r.mustUnlock)
+		rig.Each(readers[1:], r.MustUnlock)
 		require.Equal(t, "early turns", len(writer.won)+len(last[0].won), 0)
-		enter(handOver(r, readers[0], writer, 3*rtt), last)
+		enter(handOver(r, readers[0], writer, 3*rig.RTT), last)
 	})
 }
 
 // The many readers of one manager enter together, ahead of a later writer.
 func TestShared_ManyCallers(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.newManager(redlock.Config{}), "a")
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.NewManager(redlock.Config{}), "a")
 		var all []<-chan *redlock.Lock
 		for range 200 {
-			all = append(all, r.lockAsync(r.Manager, "a", asReader))
+			all = append(all, r.LockAsync(r.Manager, "a", asReader))
 		}
 		settleWaiters()
 		enqueue(r, 1)
 		start := time.Now()
-		r.mustUnlock(held)
-		each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
-		require.Between(t, "elapsed time", time.Since(start), 0, 5*rtt)
+		r.MustUnlock(held)
+		rig.Each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
+		require.Between(t, "elapsed time", time.Since(start), 0, 5*rig.RTT)
 	})
 }
 
 // Readers that a writer beats after their invitation enter together after it.
 func TestShared_InvitedTwice(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.newManager(redlock.Config{}), "a")
-		first := r.lockAsync(r.Manager, "a", asReader)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.NewManager(redlock.Config{}), "a")
+		first := r.LockAsync(r.Manager, "a", asReader)
 		settleWaiters()
-		distant := r.newProcess(redlock.Config{})
-		distant.setDistance(2 * rtt)
+		distant := r.NewProcess(redlock.Config{})
+		distant.SetDistance(2 * rig.RTT)
 		var all []<-chan *redlock.Lock
 		for range 100 {
-			all = append(all, r.lockAsync(distant.Manager, "a", asReader))
+			all = append(all, r.LockAsync(distant.Manager, "a", asReader))
 		}
 		settleWaiters()
-		r.mustUnlock(held)
-		r.mustUnlock(require.Receive(t, "the first reader's lock", first))
-		writer := r.mustLock(r.Manager, "a")
-		faketime.Advance(20 * rtt)
+		r.MustUnlock(held)
+		r.MustUnlock(require.Receive(t, "the first reader's lock", first))
+		writer := r.MustLock(r.Manager, "a")
+		faketime.Advance(20 * rig.RTT)
 		start := time.Now()
-		r.mustUnlock(writer)
-		each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
-		require.Between(t, "elapsed time", time.Since(start), 0, 20*rtt)
+		r.MustUnlock(writer)
+		rig.Each(all, func(won <-chan *redlock.Lock) { require.Receive(t, "a reader's lock", won) })
+		require.Between(t, "elapsed time", time.Since(start), 0, 20*rig.RTT)
 	})
 }
 
@@ -354,35 +327,35 @@ func TestShared_InvitedTwice(t *testing.T) {
 func TestShared_WriterGone(t *testing.T) {
 	t.Parallel()
 	type fate = func(queued) (limit time.Duration)
-	forEachCase(t, 3, rarePolling, map[string]fate{
-		"canceled": func(q queued) time.Duration { q.cancel(); return 5 * rtt },
-		"killed":   func(q queued) time.Duration { q.kill(); return maxStall },
-		"frozen":   func(q queued) time.Duration { q.freeze(); return maxStall },
-	}, func(_ *testing.T, r *rig, end fate) {
-		r.setRoundTrip(rtt)
-		r.mustLock(r.Manager, "a", asReader)
+	rig.ForEachCase(t, 3, rarePolling, map[string]fate{
+		"canceled": func(q queued) time.Duration { q.cancel(); return 5 * rig.RTT },
+		"killed":   func(q queued) time.Duration { q.Kill(); return rig.MaxStall },
+		"frozen":   func(q queued) time.Duration { q.Freeze(); return rig.MaxStall },
+	}, func(_ *testing.T, r *rig.Rig, end fate) {
+		r.SetRoundTrip(rig.RTT)
+		r.MustLock(r.Manager, "a", asReader)
 		writer, readers := enqueue(r, 1)[0], enqueue(r, 3, asReader)
 		deadline := time.Now().Add(end(writer))
-		each(readers, func(reader queued) { requireTurn(r, reader, time.Until(deadline)) })
-		r.mustLock(r.Manager, "a", asReader)
+		rig.Each(readers, func(reader queued) { requireTurn(r, reader, time.Until(deadline)) })
+		r.MustLock(r.Manager, "a", asReader)
 	})
 }
 
 // On a cluster, the release of the last reader wakes a waiting writer.
 func TestShared_ClusterWakesWriter(t *testing.T) {
 	t.Parallel()
-	onClusters(t, func(t *testing.T, c *clusterRig) {
-		reader := c.mustLock(c.newManager(), slotTag, asReader)
-		writer := c.newManager()
+	rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+		reader := c.MustLock(c.NewManager(), rig.SlotTag, asReader)
+		writer := c.NewManager()
 		served := make(chan error, 1)
-		go func() { served <- writer.Do(t.Context(), slotTag, noWork) }()
+		go func() { served <- writer.Do(t.Context(), rig.SlotTag, rig.NoWork) }()
 		faketime.Advance(5 * time.Second)
 		require.Equal(t, "writers served beside the reader", len(served), 0)
 
 		require.NoError(t, reader.Unlock(t.Context()))
 		released := time.Now()
 		require.NoError(t, require.Receive(t, "the writer", served))
-		require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rtt)
+		require.Between(t, "the time of the handoff", time.Since(released), 0, 10*rig.RTT)
 	})
 }
 
@@ -391,14 +364,14 @@ func TestShared_NoStarvation(t *testing.T) {
 	t.Parallel()
 	const hold = 20 * time.Millisecond
 	type crowd struct{ managers, readers, writers int }
-	forEachCase(t, 3, redlock.Config{}, map[string]crowd{
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]crowd{
 		"readers": {9, 8, 1}, "writers": {5, 1, 4}, "readers of one manager": {1, 8, 1}, "writers of one manager": {1, 1, 4},
-	}, func(t *testing.T, r *rig, c crowd) {
-		r.setRoundTrip(rtt / 2)
+	}, func(t *testing.T, r *rig.Rig, c crowd) {
+		r.SetRoundTrip(rig.RTT / 2)
 		for range c.managers - 1 {
-			r.newManager(redlock.Config{})
+			r.NewManager(redlock.Config{})
 		}
-		ctx := withTimeout(t, 2*time.Second)
+		ctx := rig.WithTimeout(t, 2*time.Second)
 		var reading, writing, longest atomic.Int64
 		var loops sync.WaitGroup
 		for i := range c.readers + c.writers {
@@ -409,7 +382,7 @@ func TestShared_NoStarvation(t *testing.T) {
 			loops.Go(func() {
 				for faketime.Sleep(time.Duration(i) * hold / 8); ctx.Err() == nil; {
 					start := time.Now()
-					lock, err := r.managers[i%c.managers].Lock(ctx, "a", opts...)
+					lock, err := r.Managers[i%c.managers].Lock(ctx, "a", opts...)
 					longest.Store(max(longest.Load(), int64(time.Since(start))))
 					if err != nil {
 						return
@@ -432,31 +405,31 @@ func TestShared_NoStarvation(t *testing.T) {
 // Once the writer has left, readers no longer use the queue, however many keep arriving.
 func TestShared_NoConvoy(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.newManager(redlock.Config{}), "a")
-		ctx := withTimeout(t, 600*time.Millisecond)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.NewManager(redlock.Config{}), "a")
+		ctx := rig.WithTimeout(t, 600*time.Millisecond)
 		c := &contest{r: r, hold: 5 * time.Millisecond}
 		for range 20 {
 			c.loop(ctx, r.Manager, asReader)
-			faketime.Advance(rtt / 3)
+			faketime.Advance(rig.RTT / 3)
 		}
-		r.mustUnlock(held)
+		r.MustUnlock(held)
 		faketime.Advance(300 * time.Millisecond)
-		requests, turns := r.commandCount(), c.turns.Load()
+		requests, turns := r.CommandCount(), c.turns.Load()
 		c.loops.Wait()
-		require.Between(t, "requests per turn", float64(r.commandCount()-requests)/float64(c.turns.Load()-turns), 1.9, 2.1)
+		require.Between(t, "requests per turn", float64(r.CommandCount()-requests)/float64(c.turns.Load()-turns), 1.9, 2.1)
 	})
 }
 
 // IsLocked, Inspect and List report the readers, and no token.
 func TestShared_Inspect(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		want := []string{"first", "second"}
 		for i, owner := range want {
 			ttl := redlock.WithTTL(time.Duration(i+1) * time.Minute)
-			r.mustLock(r.newManager(redlock.Config{Owner: owner}), "a", asReader, ttl)
+			r.MustLock(r.NewManager(redlock.Config{Owner: owner}), "a", asReader, ttl)
 		}
 		locked, err := r.IsLocked(t.Context(), "a")
 		require.NoError(t, err)
@@ -481,7 +454,7 @@ func TestShared_Hooks(t *testing.T) {
 	var events chan string
 	hook := func(name string) func(redlock.LockEvent) { return func(redlock.LockEvent) { events <- name } }
 	hooks := redlock.Hooks{Acquired: hook("acquired"), Renewed: hook("renewed"), Released: hook("released")}
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		events = make(chan string, 10)
 		require.NoError(t, r.Do(t.Context(), "a", func(context.Context, *redlock.Lock) error {
 			require.Equal(t, "event", <-events, "acquired")
@@ -495,13 +468,13 @@ func TestShared_Hooks(t *testing.T) {
 // Acquiring a resource under its holder's context fails at once, in either mode.
 func TestShared_Nested(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		read := []redlock.LockOption{asReader}
 		for _, modes := range [][2][]redlock.LockOption{{read, read}, {read, nil}, {nil, read}} {
 			require.NoError(t, r.Do(t.Context(), "a", func(ctx context.Context, _ *redlock.Lock) error {
 				_, err := r.TryLock(ctx, "a", modes[1]...)
 				require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
-				require.ErrorIs(t, r.Do(ctx, "a", noWork, modes[1]...), redlock.ErrAlreadyHeld)
+				require.ErrorIs(t, r.Do(ctx, "a", rig.NoWork, modes[1]...), redlock.ErrAlreadyHeld)
 				return nil
 			}, modes[0]...))
 		}
@@ -511,19 +484,19 @@ func TestShared_Nested(t *testing.T) {
 // What has no meaning for a reader is refused.
 func TestShared_Invalid(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		invalid := []redlock.LockOption{redlock.WithFence(), redlock.WithPermits(2), jobToken, redlock.WithNoExpiry()}
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		invalid := []redlock.LockOption{redlock.WithFence(), redlock.WithPermits(2), rig.JobToken, redlock.WithNoExpiry()}
 		for _, opt := range invalid {
-			requirelock.ConfigError(t, r.Do(t.Context(), "a", noWork, opt, asReader), "WithShared")
+			requirelock.ConfigError(t, r.Do(t.Context(), "a", rig.NoWork, opt, asReader), "WithShared")
 		}
-		reader := r.mustLock(r.Manager, "a", asReader)
+		reader := r.MustLock(r.Manager, "a", asReader)
 		require.NoError(t, reader.Detach())
 		_, err := r.Resume(t.Context(), "a", reader.Token(), asReader)
 		requirelock.ConfigError(t, err, "WithShared")
 		_, err = r.Resume(t.Context(), "a", reader.Token())
 		requirelock.ConfigError(t, err, "token")
 		require.ErrorIs(t, err, redlock.ErrNotHeld)
-		_, err = r.TryLock(t.Context(), "a", redlock.WithToken(readersMarker))
+		_, err = r.TryLock(t.Context(), "a", redlock.WithToken(rig.ReadersMarker))
 		requirelock.ConfigError(t, err, "token")
 	})
 }

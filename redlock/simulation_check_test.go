@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -144,7 +145,7 @@ func (s *simulation) checkKeysLocked(h *simHold) {
 		switch left, present := n.remaining(h); {
 		case present && (left < 0 || float64(left) >= float64(needed)*n.clockRate):
 			copies++
-		case !present && n.Exists(h.key) && (!h.reads || n.Get(h.key) != readersMarker):
+		case !present && n.Exists(h.key) && (!h.reads || n.Get(h.key) != rig.ReadersMarker):
 			h.blocked[i] = time.Now()
 		}
 	}
@@ -221,11 +222,11 @@ func (s *simulation) checkRecovery() {
 	}
 	s.locked(s.checkEmptyLocked)
 	for _, p := range s.processes {
-		lock, err := p.Lock(withTimeout(s.t, simMaxTTL), "r0")
+		lock, err := p.Lock(rig.WithTimeout(s.t, simMaxTTL), "r0")
 		if err == nil {
 			err = lock.Unlock(s.t.Context())
 		}
-		err = errors.Join(err, p.Close(withTimeout(s.t, time.Minute)))
+		err = errors.Join(err, p.Close(rig.WithTimeout(s.t, time.Minute)))
 		if err != nil {
 			s.locked(func() { s.failLocked(simCleanup, "%s has not recovered: %v", p.name, err) })
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 )
 
 // simNode is a node and the record of what was done to it.
@@ -48,14 +49,14 @@ func (n *simNode) remaining(h *simHold) (left time.Duration, present bool) {
 	if !h.reads {
 		return n.PTTL(h.key), n.token(h.key) == h.Token()
 	}
-	left, present = readerTTL(n.Node, h.key, h.Token())
-	return min(left, n.PTTL(h.key)), present && n.Get(h.key) == readersMarker
+	left, present = rig.ReaderTTL(n.Node, h.key, h.Token())
+	return min(left, n.PTTL(h.key)), present && n.Get(h.key) == rig.ReadersMarker
 }
 
 func (s *simulation) startNodes(rng simRand, count int) {
 	for i := range count {
 		n := &simNode{
-			Node: s.net.Start(s.t, nodeAddress(i)), index: i,
+			Node: s.net.Start(s.t, rig.NodeAddress(i)), index: i,
 			admitted: make(map[*simService]bool), seen: make(map[*simService]time.Time),
 			clockRate: 1 + 0.009*rng.Float64(), // within the default DriftFactor
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -53,10 +54,10 @@ func (s *simulation) loseAndReacquire(rng simRand) {
 	}
 	faketime.Sleep(rng.upTo(2 * time.Second))
 	wiped := rng.Perm(len(s.nodes))[:s.quorum()+rng.IntN(s.quorum())]
-	each(wiped, func(i int) { s.stopNode(s.nodes[i]) })
-	each(wiped, func(i int) { s.wipeNode(s.nodes[i]) })
+	rig.Each(wiped, func(i int) { s.stopNode(s.nodes[i]) })
+	rig.Each(wiped, func(i int) { s.wipeNode(s.nodes[i]) })
 	faketime.Sleep(simPick(rng, 0, rng.upTo(4*time.Second)))
-	each(wiped, func(i int) { s.startNode(s.nodes[i]) })
+	rig.Each(wiped, func(i int) { s.startNode(s.nodes[i]) })
 
 	rival := s.peer(rng, holder)
 	if rng.chance(0.5) {
@@ -76,7 +77,7 @@ func (s *simulation) loseAndReacquire(rng simRand) {
 func (s *simulation) lockVictim(rng simRand, p *simProcess) *simHold {
 	r := newSimRequest(p, "victim", simMaxTTL)
 	r.renewed = rng.chance(s.renew)
-	lock, err := p.Lock(withTimeout(s.t, 2*simMaxTTL), r.resource, r.options()...)
+	lock, err := p.Lock(rig.WithTimeout(s.t, 2*simMaxTTL), r.resource, r.options()...)
 	if err != nil {
 		s.t.Errorf("seed %d: Lock by %s = %v, want the lock", s.seed, p.name, err)
 		return nil

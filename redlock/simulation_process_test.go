@@ -10,6 +10,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -84,7 +85,7 @@ func (s *simulation) nodeConfigLocked(p *simProcess, i int) redlock.Node {
 		return redlock.Node{Host: fmt.Sprint("10.0.0.", i+1), Dialer: p.host.DialContext}
 	}
 	client := redis.NewClient(&redis.Options{
-		Addr: nodeAddress(i), Protocol: 2, Dialer: p.host.DialContext, DisableIdentity: true,
+		Addr: rig.NodeAddress(i), Protocol: 2, Dialer: p.host.DialContext, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}, // it resolves names
 	})
 	s.pools = append(s.pools, client)
@@ -135,5 +136,5 @@ func (s *simulation) replace(slot int) {
 	s.locked(func() { s.processes[slot] = next })
 	s.logf("%s crashes", old.name)
 	old.host.Crash()
-	_ = old.Close(canceledContext(s.t)) // stops its goroutines; no release reaches a node
+	_ = old.Close(rig.CanceledContext(s.t)) // stops its goroutines; no release reaches a node
 }

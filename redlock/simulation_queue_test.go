@@ -13,6 +13,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -35,21 +36,20 @@ const (
 	progressTTL    = time.Second
 	progressCheck  = 10 * time.Millisecond
 
-	// The longest time for which a lock or a permit may be unused: in any case, and if waiters are only canceled.
-	maxStall       = 1500 * time.Millisecond
+	// maxPromptStall replaces rig.MaxStall if waiters are only canceled.
 	maxPromptStall = 100 * time.Millisecond
 )
 
 type progress struct {
-	*rig
+	*rig.Rig
 	seed                       uint64
 	permits                    int
 	kills, freezes             bool
 	losesQueues, losesMessages bool
 
 	mu           sync.Mutex
-	waiting      map[*process]int // callers
-	away         map[*process]bool
+	waiting      map[*rig.Process]int // callers
+	away         map[*rig.Process]bool
 	held         map[*redlock.Lock]bool
 	turns        int
 	excusedUntil time.Time
@@ -59,19 +59,19 @@ type progress struct {
 func simulateProgress(t *testing.T, seed uint64) {
 	rng := simRand{rand.New(rand.NewPCG(seed, 1))}
 	p := &progress{
-		rig: newRig(t, simPick(rng, 1, 3, 5), redlock.Config{}), seed: seed,
+		Rig: rig.New(t, simPick(rng, 1, 3, 5), redlock.Config{}), seed: seed,
 		permits: simPick(rng, 0, 0, 1, 3), kills: seed%3 == 1, freezes: seed%3 == 2,
 		losesQueues: seed%2 == 1, losesMessages: seed%4 == 1,
-		waiting: make(map[*process]int), away: make(map[*process]bool), held: make(map[*redlock.Lock]bool),
+		waiting: make(map[*rig.Process]int), away: make(map[*rig.Process]bool), held: make(map[*redlock.Lock]bool),
 		usedAt: make(map[string]time.Time),
 	}
-	for _, n := range p.nodes {
-		n.SetDelay(rng.upTo(rtt/2), rng.upTo(rtt/2))
-		n.SetJitter(rtt / 4)
+	for _, n := range p.Nodes {
+		n.SetDelay(rng.upTo(rig.RTT/2), rng.upTo(rig.RTT/2))
+		n.SetJitter(rig.RTT / 4)
 		n.AdvanceClock(rng.upTo(48*time.Hour) - 12*time.Hour)
 		n.OnCommand(p.checkNoTime)
 	}
-	ctx := withTimeout(t, progressLength)
+	ctx := rig.WithTimeout(t, progressLength)
 	var tasks sync.WaitGroup
 	spawn := func(f func(simRand)) {
 		own := rng.fork()
@@ -79,8 +79,8 @@ func simulateProgress(t *testing.T, seed uint64) {
 	}
 	disaster := rng.upTo(progressLength) // at which several processes fail at once
 	for i := range 10 {
-		proc := p.newProcess(redlock.Config{TTL: progressTTL, Owner: strconv.Itoa(i)})
-		proc.setDistance(rng.upTo(4 * time.Millisecond))
+		proc := p.NewProcess(redlock.Config{TTL: progressTTL, Owner: strconv.Itoa(i)})
+		proc.SetDistance(rng.upTo(4 * time.Millisecond))
 		for range simPick(rng, 1, 1, 3) {
 			spawn(func(rng simRand) { p.work(ctx, rng, proc) })
 		}
@@ -93,7 +93,7 @@ func simulateProgress(t *testing.T, seed uint64) {
 		p.check()
 	}
 	tasks.Wait()
-	if p.turns < int(progressLength/maxStall) { // if every notification is lost
+	if p.turns < int(progressLength/rig.MaxStall) { // if every notification is lost
 		t.Errorf("seed %d: only %d turns", seed, p.turns)
 	}
 }
@@ -108,14 +108,14 @@ func (p *progress) locked(f func()) {
 func (p *progress) checkNoTime(c fakeredis.Command) fakeredis.Action {
 	if i := slices.Index(c.Args, "join"); i >= 0 {
 		if ticket, _ := strconv.Atoi(c.Args[i+2]); ticket > 1e5 {
-			p.t.Errorf("seed %d: the ticket %d is not a count", p.seed, ticket)
+			p.T.Errorf("seed %d: the ticket %d is not a count", p.seed, ticket)
 		}
 	}
 	return fakeredis.Action{}
 }
 
 // work acquires in a loop. Some of its waits are canceled.
-func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
+func (p *progress) work(ctx context.Context, rng simRand, proc *rig.Process) {
 	opts := []redlock.LockOption{redlock.WithWait(time.Minute)}
 	if p.permits > 0 {
 		opts = append(opts, redlock.WithPermits(p.permits))
@@ -138,10 +138,10 @@ func (p *progress) work(ctx context.Context, rng simRand, proc *process) {
 }
 
 // isFirst reports whether a caller of proc is first in the queue of any node.
-func (p *progress) isFirst(proc *process) bool {
-	return slices.ContainsFunc(p.nodes, func(n *fakeredis.Node) bool {
-		return slices.ContainsFunc(queueKeys(n), func(queue string) bool {
-			return strings.HasSuffix(n.Do("ZRANGE", queue, "0", "0"), "@"+proc.owner+"\r\n")
+func (p *progress) isFirst(proc *rig.Process) bool {
+	return slices.ContainsFunc(p.Nodes, func(n *fakeredis.Node) bool {
+		return slices.ContainsFunc(rig.QueueKeys(n), func(queue string) bool {
+			return strings.HasSuffix(n.Do("ZRANGE", queue, "0", "0"), "@"+proc.Owner+"\r\n")
 		})
 	})
 }
@@ -154,7 +154,7 @@ func (p *progress) acquired(lock *redlock.Lock) {
 		case !other.Valid():
 			delete(p.held, other)
 		case other.Resource() == lock.Resource() && lock.Valid():
-			p.t.Errorf("seed %d: %v and %v are both valid", p.seed, other, lock)
+			p.T.Errorf("seed %d: %v and %v are both valid", p.seed, other, lock)
 		}
 	}
 	p.held[lock] = true
@@ -166,7 +166,7 @@ func (p *progress) acquired(lock *redlock.Lock) {
 }
 
 // harm kills or freezes a process after a while, for the rest of the run.
-func (p *progress) harm(ctx context.Context, proc *process, after time.Duration) {
+func (p *progress) harm(ctx context.Context, proc *rig.Process, after time.Duration) {
 	faketime.Sleep(after)
 	if ctx.Err() != nil {
 		return
@@ -176,24 +176,24 @@ func (p *progress) harm(ctx context.Context, proc *process, after time.Duration)
 		p.restartLocked() // the limit is for the faults that have happened when a stall begins
 	})
 	if p.freezes {
-		proc.freeze()
+		proc.Freeze()
 	} else {
-		proc.kill()
+		proc.Kill()
 	}
 }
 
 // harmNodes kills a minority, loses the messages of any node for a while, and deletes the queues.
 func (p *progress) harmNodes(ctx context.Context, rng simRand) {
-	minority := p.nodes[:len(p.nodes)/2]
+	minority := p.Nodes[:len(p.Nodes)/2]
 	for ; ctx.Err() == nil; faketime.Sleep(rng.upTo(2 * time.Second)) {
 		if len(minority) > 0 && rng.chance(0.2) {
-			p.locked(func() { p.excusedUntil = time.Now().Add(maxStall) }) // it may have had the only wake-up
+			p.locked(func() { p.excusedUntil = time.Now().Add(rig.MaxStall) }) // it may have had the only wake-up
 			minority[0].Kill()
 			minority = minority[1:]
 		}
-		simPick(rng, p.nodes...).SetMute(p.losesMessages && rng.chance(0.6))
+		simPick(rng, p.Nodes...).SetMute(p.losesMessages && rng.chance(0.6))
 		if p.losesQueues && rng.chance(0.3) {
-			each(p.nodes[len(p.nodes)/2:], deleteQueues)
+			rig.Each(p.Nodes[len(p.Nodes)/2:], rig.DeleteQueues)
 			p.locked(p.restartLocked) // the limit counts from the last failure
 		}
 	}
@@ -207,7 +207,9 @@ func (p *progress) keys() []string {
 	return []string{"a:0", "a:1", "a:2"}[:p.permits]
 }
 
-func (p *progress) restartLocked() { each(p.keys(), func(key string) { p.usedAt[key] = time.Now() }) }
+func (p *progress) restartLocked() {
+	rig.Each(p.keys(), func(key string) { p.usedAt[key] = time.Now() })
+}
 
 // check fails if the lock or a permit has been free for too long although a live process waits.
 func (p *progress) check() {
@@ -217,17 +219,17 @@ func (p *progress) check() {
 	for proc, callers := range p.waiting {
 		wanted = wanted || callers > 0 && !p.away[proc]
 	}
-	limit := maxStall
+	limit := rig.MaxStall
 	if len(p.away) == 0 && !p.losesQueues && time.Now().After(p.excusedUntil) {
 		limit = maxPromptStall
 	}
 	for _, key := range p.keys() {
 		exists := func(n *fakeredis.Node) bool { return n.Exists(key) }
-		if !wanted || slices.ContainsFunc(p.nodes[len(p.nodes)/2:], exists) {
+		if !wanted || slices.ContainsFunc(p.Nodes[len(p.Nodes)/2:], exists) {
 			p.usedAt[key] = time.Now()
 		}
 		if stall := time.Since(p.usedAt[key]); stall > limit {
-			p.t.Errorf("seed %d: %q is unused for %v, with %d nodes and %d permits", p.seed, key, stall, len(p.nodes), p.permits)
+			p.T.Errorf("seed %d: %q is unused for %v, with %d nodes and %d permits", p.seed, key, stall, len(p.Nodes), p.permits)
 		}
 	}
 }

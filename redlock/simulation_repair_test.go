@@ -11,6 +11,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -20,19 +21,19 @@ func TestSimulation_Revival(t *testing.T) {
 	t.Parallel()
 	forEachSeed(t, func(t *testing.T, seed uint64) {
 		rng := simRand{rand.New(rand.NewPCG(seed, 2))}
-		bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig) {
-			holder := r.newProcess(redlock.Config{})
-			lock := r.mustLock(holder.Manager, "a", renewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]...)
+		rig.Bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+			holder := r.NewProcess(redlock.Config{})
+			lock := r.MustLock(holder.Manager, "a", rig.RenewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]...)
 			faketime.Advance(rng.upTo(20 * time.Second))
-			wiped := rng.Perm(len(r.nodes))[:len(r.nodes)/2+1]
+			wiped := rng.Perm(len(r.Nodes))[:len(r.Nodes)/2+1]
 			for _, i := range wiped {
-				holder.paths[i].Reject(true)
-				r.nodes[i].StartEmpty()
+				holder.Paths[i].Reject(true)
+				r.Nodes[i].StartEmpty()
 			}
-			r.mustUnlock(r.mustLock(r.Manager, "a"))
+			r.MustUnlock(r.MustLock(r.Manager, "a"))
 			until := lock.Until()
 			for _, i := range wiped {
-				holder.paths[i].Reject(false)
+				holder.Paths[i].Reject(false)
 				faketime.Advance(rng.upTo(2 * time.Second))
 				if held, _ := lock.IsHeld(t.Context()); held || lock.Until().After(until) {
 					t.Fatalf("seed %d: the lock was confirmed after another process had held it", seed)
@@ -51,21 +52,21 @@ func TestSimulation_Revival(t *testing.T) {
 const simSlowReply = 350 * time.Millisecond
 
 // newSimHolder returns a process with a renewed lock on "a". Half of them use go-redis clients.
-func newSimHolder(r *rig, rng simRand) (*redlock.Lock, []*fakeredis.Path) {
-	host := r.net.NewHost()
+func newSimHolder(r *rig.Rig, rng simRand) (*redlock.Lock, []*fakeredis.Path) {
+	host := r.Net.NewHost()
 	onClients := rng.chance(0.5)
 	var cfg redlock.Config
 	var paths []*fakeredis.Path
-	for i, n := range r.nodes {
-		node := redlock.Node{Host: nodeHost(i), Dialer: host.DialContext}
+	for i, n := range r.Nodes {
+		node := redlock.Node{Host: rig.NodeHost(i), Dialer: host.DialContext}
 		if onClients {
-			node = redlock.Client(r.newClient(redis.Options{Addr: nodeAddress(i), Dialer: host.DialContext}))
+			node = redlock.Client(r.NewClient(redis.Options{Addr: rig.NodeAddress(i), Dialer: host.DialContext}))
 		}
 		cfg.Nodes = append(cfg.Nodes, node)
 		paths = append(paths, host.Path(n))
 	}
-	opts := renewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]
-	lock := r.mustLock(r.newManager(cfg), "a", opts...)
+	opts := rig.RenewedLocks[simPick(rng, "plain", "fenced", "token", "no expiry")]
+	lock := r.MustLock(r.NewManager(cfg), "a", opts...)
 	faketime.Advance(rng.upTo(20 * time.Second))
 	return lock, paths
 }
@@ -76,19 +77,19 @@ func TestSimulation_Overlap(t *testing.T) {
 	t.Parallel()
 	forEachSeed(t, func(t *testing.T, seed uint64) {
 		rng := simRand{rand.New(rand.NewPCG(seed, 3))}
-		bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig) {
+		rig.Bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 			lock, paths := newSimHolder(r, rng)
-			wiped := rng.Perm(len(r.nodes))[:len(r.nodes)/2+1]
+			wiped := rng.Perm(len(r.Nodes))[:len(r.Nodes)/2+1]
 			for _, i := range wiped {
 				faketime.Advance(simPick(rng, 4*time.Second, 4*time.Second, rng.upTo(4*time.Second)))
-				r.nodes[i].Kill()
+				r.Nodes[i].Kill()
 			}
 			faketime.Advance(rng.upTo(3 * time.Second))
 			if rng.chance(0.3) {
 				paths[simPick(rng, wiped...)].SetDelay(0, simSlowReply)
 			}
-			each(wiped, func(i int) { r.nodes[i].StartEmpty() })
-			r.mustUnlock(r.mustLock(r.Manager, "a"))
+			rig.Each(wiped, func(i int) { r.Nodes[i].StartEmpty() })
+			r.MustUnlock(r.MustLock(r.Manager, "a"))
 
 			until := lock.Until()
 			for interval := rng.upTo(4 * time.Second); lock.Valid(); faketime.Advance(interval) {
@@ -106,23 +107,23 @@ func TestSimulation_SlowNode(t *testing.T) {
 	t.Parallel()
 	forEachSeed(t, func(t *testing.T, seed uint64) {
 		rng := simRand{rand.New(rand.NewPCG(seed, 4))}
-		bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig) {
+		rig.Bubble(t, simPick(rng, 3, 5), redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 			lock, paths := newSimHolder(r, rng)
-			order := rng.Perm(len(r.nodes))
+			order := rng.Perm(len(r.Nodes))
 			restarted, others := order[:len(order)/2], order[len(order)/2:]
 			for _, i := range others[:1+rng.IntN(len(others))] {
 				paths[i].SetDelay(0, simSlowReply-rng.upTo(simSlowReply))
 			}
-			each(restarted, func(i int) { r.nodes[i].StartEmpty() })
+			rig.Each(restarted, func(i int) { r.Nodes[i].StartEmpty() })
 			if rng.chance(0.5) && lock.TTL() > 0 {
 				require.NoError(t, lock.Extend(t.Context(), 0))
 			}
 			faketime.Advance(25 * time.Second)
 			require.NoError(t, lock.Err())
-			r.requireKeys("a", len(r.nodes))
-			r.mustUnlock(lock)
+			r.RequireKeys("a", len(r.Nodes))
+			r.MustUnlock(lock)
 			faketime.Advance(15 * time.Second) // for the keys of a caller-chosen token to expire too
-			r.requireKeys("a", 0)
+			r.RequireKeys("a", 0)
 		})
 	})
 }

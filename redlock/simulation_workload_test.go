@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -97,7 +98,7 @@ func (s *simulation) runWorker(rng simRand, slot int) {
 // runRequest reports whether the request's token is free for other processes.
 func (s *simulation) runRequest(rng simRand, r simRequest) (free bool) {
 	p := r.process
-	ctx := withTimeout(s.t, rng.upTo(4*time.Second))
+	ctx := rig.WithTimeout(s.t, rng.upTo(4*time.Second))
 	if r.renewed && rng.chance(0.2) {
 		err := p.Do(ctx, r.resource, func(_ context.Context, lock *redlock.Lock) error {
 			s.use(rng, s.acquired(r, lock))
@@ -131,10 +132,10 @@ func (s *simulation) runRequest(rng simRand, r simRequest) (free bool) {
 // use holds a lock for a while and makes random calls on it.
 func (s *simulation) use(rng simRand, h *simHold) {
 	if h.renewed && rng.chance(0.2) { // long enough to depend on renewal
-		<-h.Context(withTimeout(s.t, 2*simMaxTTL)).Done()
+		<-h.Context(rig.WithTimeout(s.t, 2*simMaxTTL)).Done()
 	}
 	for faketime.Sleep(rng.upTo(s.holdTime)); h.Valid() && rng.chance(0.6); faketime.Sleep(rng.upTo(s.holdTime)) {
-		ctx := withTimeout(s.t, rng.upTo(2*time.Second))
+		ctx := rig.WithTimeout(s.t, rng.upTo(2*time.Second))
 		start := time.Now()
 		switch rng.IntN(4) {
 		case 0:

@@ -8,15 +8,16 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 // Without a majority, every call fails within the majority wait plus ConnectTimeout.
 func TestTimeouts_Default(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, allCalls, func(t *testing.T, r *rig, call func(*rig, *redlock.Lock) error) {
-		lock := r.mustLock(r.Manager, "a")
-		each(r.nodes[:2], (*fakeredis.Node).Pause)
+	rig.ForEachCase(t, 3, redlock.Config{}, rig.AllCalls, func(t *testing.T, r *rig.Rig, call rig.Call) {
+		lock := r.MustLock(r.Manager, "a")
+		rig.Each(r.Nodes[:2], (*fakeredis.Node).Pause)
 		start := time.Now()
 		require.ErrorIs(t, call(r, lock), redlock.ErrNoQuorum)
 		require.Between(t, "elapsed time", time.Since(start), 0, 4*time.Second)
@@ -26,12 +27,12 @@ func TestTimeouts_Default(t *testing.T) {
 // An explicit NodeTimeout bounds the whole round, including connecting.
 func TestTimeouts_NodeTimeout(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, shortTimeout, func(t *testing.T, r *rig) {
-		r.setRoundTrip(200 * time.Millisecond)
+	rig.Bubble(t, 3, rig.ShortTimeout, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(200 * time.Millisecond)
 		start := time.Now()
 		_, err := r.TryLock(t.Context(), "a")
 		require.ErrorIs(t, err, redlock.ErrNoQuorum)
-		require.Equal(t, "elapsed time", time.Since(start), shortTimeout.NodeTimeout)
+		require.Equal(t, "elapsed time", time.Since(start), rig.ShortTimeout.NodeTimeout)
 	})
 }
 
@@ -39,9 +40,9 @@ func TestTimeouts_NodeTimeout(t *testing.T) {
 func TestTimeouts_HugeWithReplica(t *testing.T) {
 	t.Parallel()
 	for _, timeout := range []time.Duration{100 * 365 * 24 * time.Hour, math.MaxInt64} {
-		bubble(t, 1, redlock.Config{Nodes: oneReplica.Nodes, NodeTimeout: timeout}, func(t *testing.T, r *rig) {
-			r.nodes[0].SetReplicas(1, 300*time.Millisecond)
-			r.mustUnlock(r.mustLock(r.Manager, "a"))
+		rig.Bubble(t, 1, redlock.Config{Nodes: rig.OneReplica.Nodes, NodeTimeout: timeout}, func(t *testing.T, r *rig.Rig) {
+			r.Nodes[0].SetReplicas(1, 300*time.Millisecond)
+			r.MustUnlock(r.MustLock(r.Manager, "a"))
 		})
 	}
 }
@@ -49,13 +50,13 @@ func TestTimeouts_HugeWithReplica(t *testing.T) {
 // With a NodeTimeout that stands for "none", the keys that a failed release has left do not cause a flood of checks.
 func TestTimeouts_HugeWithToken(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{NodeTimeout: math.MaxInt64}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		lock := r.mustLock(r.Manager, "a", jobToken)
-		r.nodes[0].FailWith("del", "ERR refused")
+	rig.Bubble(t, 1, redlock.Config{NodeTimeout: math.MaxInt64}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		lock := r.MustLock(r.Manager, "a", rig.JobToken)
+		r.Nodes[0].FailWith("del", "ERR refused")
 		require.ErrorIs(t, lock.Unlock(t.Context()), redlock.ErrNoQuorum)
 		requireNoFlood(r, 5*time.Second)
-		r.requireKeys("a", 1)
+		r.RequireKeys("a", 1)
 		faketime.Advance(time.Minute) // Close would report the key until it has expired
 	})
 }

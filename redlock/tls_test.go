@@ -16,6 +16,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -38,17 +39,17 @@ func TestTLS_Alerts(t *testing.T) {
 		field, sentinelField string // empty for an outage
 	}
 	const certFile = "nodes[0].ssl_certfile"
-	forEachCase(t, 1, redlock.Config{}, map[string]alert{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]alert{
 		"internal error":       {code: 80},
 		"protocol version":     {70, "nodes[0].tls", "nodes[0].sentinel_tls"},
 		"unrecognized name":    {112, "nodes[0].tls", "nodes[0].sentinel_tls"},
 		"handshake failure":    {40, certFile, certFile},
 		"expired certificate":  {45, certFile, certFile},
 		"certificate required": {116, certFile, certFile},
-	}, func(t *testing.T, r *rig, c alert) {
+	}, func(t *testing.T, r *rig.Rig, c alert) {
 		defer faketime.Sleep(time.Minute) // go-redis does not wait for its background dials
 		dial := alerting(c.code)
-		client := r.newClient(redis.Options{
+		client := r.NewClient(redis.Options{
 			Addr: "client:6379",
 			Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 				conn, err := dial(ctx, network, address)
@@ -61,7 +62,7 @@ func TestTLS_Alerts(t *testing.T) {
 			{Cluster: []string{"h"}, TLS: true, Dialer: dial}:                        c.field,
 			{Sentinels: []string{"h"}, Master: "m", SentinelTLS: true, Dialer: dial}: c.sentinelField,
 		} {
-			m := r.newManager(redlock.Config{Nodes: []redlock.Node{*node}})
+			m := r.NewManager(redlock.Config{Nodes: []redlock.Node{*node}})
 			_, err := m.Lock(t.Context(), "a")
 			require.NoError(t, m.Close(t.Context()))
 			require.ErrorIs(t, err, redlock.ErrNoQuorum)
@@ -98,13 +99,13 @@ func TestTLS_HandshakeHint(t *testing.T) {
 		configError bool
 	}
 	const hint = " (perhaps it does not use TLS)"
-	forEachCase(t, 1, redlock.Config{}, map[string]handshake{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]handshake{
 		"timeout":           {serve: func(conn net.Conn) { io.Copy(io.Discard, conn) }, wantSuffix: hint},
 		"disconnect":        {serve: func(conn net.Conn) { conn.Read(make([]byte, 1<<16)) }, wantSuffix: hint},
 		"no certificate":    {requestCertificate, errors.New("no SVID"), "connect: TLS handshake: no SVID", false},
 		"half-written pair": {requestCertificate, halfWritten, halfWritten.Error(), true},
-	}, func(t *testing.T, r *rig, c handshake) {
-		m := r.newManager(redlock.Config{Nodes: []redlock.Node{{
+	}, func(t *testing.T, r *rig.Rig, c handshake) {
+		m := r.NewManager(redlock.Config{Nodes: []redlock.Node{{
 			Host: "h",
 			TLSConfig: &tls.Config{
 				InsecureSkipVerify:   true,
@@ -130,8 +131,10 @@ func TestTLS_HandshakeHint(t *testing.T) {
 	})
 }
 
+type refusal = func(*fakeredis.Node)
+
 // plainTextRefusals are the ways in which a server that requires TLS treats other connections.
-var plainTextRefusals = map[string]func(*fakeredis.Node){
+var plainTextRefusals = map[string]refusal{
 	"disconnect": always(fakeredis.Action{CutReply: true}),
 	"error":      always(fakeredis.Action{Reply: "-ERR unencrypted connection is prohibited\r\n"}),
 	"garbage":    always(fakeredis.Action{Reply: "\x15\x03\x01\r\n"}),
@@ -139,16 +142,16 @@ var plainTextRefusals = map[string]func(*fakeredis.Node){
 }
 
 func always(action fakeredis.Action) func(*fakeredis.Node) {
-	return func(n *fakeredis.Node) { n.OnCommand(when("", action)) }
+	return func(n *fakeredis.Node) { n.OnCommand(rig.When("", action)) }
 }
 
 // Each hint for a user's client names its TLSConfig. One that uses TLS already is not told to enable it.
 func TestTLS_ClientHint(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
-		refuse(r.nodes[0])
+	rig.ForEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig.Rig, refuse refusal) {
+		refuse(r.Nodes[0])
 		for _, config := range []*tls.Config{nil, {}} { // the rig's Dialer ignores it
-			err := r.newManager(onClient(r.newClient(redis.Options{TLSConfig: config}))).Ping(t.Context())
+			err := r.NewManager(rig.OnClient(r.NewClient(redis.Options{TLSConfig: config}))).Ping(t.Context())
 			require.ErrorContains(t, err, "the client's TLSConfig")
 			if config != nil && strings.Contains(err.Error(), "rediss://") {
 				t.Errorf("Ping = %v, want no advice to use rediss://", err)
@@ -160,13 +163,13 @@ func TestTLS_ClientHint(t *testing.T) {
 // Each hint for a Sentinel that refuses plain text names sentinel_tls, whether or not the master uses TLS.
 func TestTLS_SentinelHint(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig, refuse func(*fakeredis.Node)) {
-		sentinel := r.net.StartSentinel(t, "10.0.1.1:26379", nodeAddress(0))
+	rig.ForEachCase(t, 1, redlock.Config{}, plainTextRefusals, func(t *testing.T, r *rig.Rig, refuse refusal) {
+		sentinel := r.Net.StartSentinel(t, "10.0.1.1:26379", rig.NodeAddress(0))
 		refuse(sentinel.Node)
 		for _, masterTLS := range []bool{false, true} {
 			node := redlock.Node{Sentinels: []string{sentinel.Address()}, Master: fakeredis.MasterName, TLS: masterTLS}
 			// Silence gets a hint only if the call times out before the lookup of the master does.
-			err := r.newManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: time.Second}).Ping(t.Context())
+			err := r.NewManager(redlock.Config{Nodes: []redlock.Node{node}, NodeTimeout: time.Second}).Ping(t.Context())
 			require.ErrorContains(t, err, "sentinel_tls=true")
 			if strings.Contains(err.Error(), "rediss://") {
 				t.Errorf("Ping = %v, want no advice to use rediss://", err)

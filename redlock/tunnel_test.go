@@ -13,6 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -34,25 +35,27 @@ func throughPipe(conn sshChannel) (net.Conn, error) {
 // Through a net.Pipe, a renewed lock survives repeated stalls and resets of a tunnel, which do not exhaust the pool.
 func TestTunnel_Pipe(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 1, redlock.Config{}, map[string]func(*rig, dialer) redlock.Node{
-		"address": func(_ *rig, dial dialer) redlock.Node { return redlock.Node{Host: nodeHost(0), Dialer: dial} },
-		"client": func(r *rig, dial dialer) redlock.Node {
-			return redlock.Client(r.newClient(redis.Options{Dialer: dial, PoolSize: 2}))
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]func(*rig.Rig, rig.Dialer) redlock.Node{
+		"address": func(_ *rig.Rig, dial rig.Dialer) redlock.Node {
+			return redlock.Node{Host: rig.NodeHost(0), Dialer: dial}
 		},
-	}, func(t *testing.T, r *rig, newNode func(*rig, dialer) redlock.Node) {
+		"client": func(r *rig.Rig, dial rig.Dialer) redlock.Node {
+			return redlock.Client(r.NewClient(redis.Options{Dialer: dial, PoolSize: 2}))
+		},
+	}, func(t *testing.T, r *rig.Rig, newNode func(*rig.Rig, rig.Dialer) redlock.Node) {
 		node := newNode(r, func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := r.net.DialContext(ctx, network, address)
+			conn, err := r.Net.DialContext(ctx, network, address)
 			if err != nil {
 				return nil, err
 			}
 			return throughPipe(sshChannel{conn})
 		})
-		m := r.newManager(redlock.Config{Nodes: []redlock.Node{node}})
-		lock := r.mustLock(m, "a", redlock.WithAutoRenew())
+		m := r.NewManager(redlock.Config{Nodes: []redlock.Node{node}})
+		lock := r.MustLock(m, "a", redlock.WithAutoRenew())
 		for _, fault := range []func(*fakeredis.Node){(*fakeredis.Node).DropConnections, (*fakeredis.Node).KillClients} {
 			for range 2 * redis.DefaultPipelinePoolSize {
-				fault(r.nodes[0])
-				require.NoError(t, m.Do(t.Context(), "b", noWork))
+				fault(r.Nodes[0])
+				require.NoError(t, m.Do(t.Context(), "b", rig.NoWork))
 				faketime.Advance(3 * time.Second)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -36,12 +37,12 @@ var usualBackoffs = map[string]backoff{
 }
 
 // requireNoFlood lets d pass, and requires that the first node gets few requests in each second.
-func requireNoFlood(r *rig, d time.Duration) {
-	r.t.Helper()
+func requireNoFlood(r *rig.Rig, d time.Duration) {
+	r.T.Helper()
 	for second := range int(d / time.Second) {
-		before := r.nodes[0].Received()
+		before := r.Nodes[0].Received()
 		faketime.Advance(time.Second)
-		require.Between(r.t, fmt.Sprint("requests in second ", second), r.nodes[0].Received()-before, 0, 20)
+		require.Between(r.T, fmt.Sprint("requests in second ", second), r.Nodes[0].Received()-before, 0, 20)
 	}
 }
 
@@ -50,26 +51,26 @@ func requireNoFlood(r *rig, d time.Duration) {
 func TestBackoff_LongWait(t *testing.T) {
 	t.Parallel()
 	type event struct {
-		free   func(r *rig, held *redlock.Lock)
+		free   func(r *rig.Rig, held *redlock.Lock)
 		within time.Duration
 	}
 	events := map[string]event{
-		"release": {func(r *rig, held *redlock.Lock) { r.mustUnlock(held) }, 2 * rtt},
-		"outage": {func(r *rig, _ *redlock.Lock) {
-			r.nodes[0].Kill()
-			r.nodes[0].FlushAll()
+		"release": {func(r *rig.Rig, held *redlock.Lock) { r.MustUnlock(held) }, 2 * rig.RTT},
+		"outage": {func(r *rig.Rig, _ *redlock.Lock) {
+			r.Nodes[0].Kill()
+			r.Nodes[0].FlushAll()
 			faketime.Advance(10 * time.Second)
-			r.nodes[0].Start()
+			r.Nodes[0].Start()
 		}, time.Minute},
 	}
 	for name, pause := range usualBackoffs {
 		for _, attempts := range []int{0, 100} {
 			t.Run(fmt.Sprintf("%s, %d attempts", name, attempts), func(t *testing.T) {
 				t.Parallel()
-				forEachCase(t, 1, redlock.Config{}, events, func(t *testing.T, r *rig, e event) {
-					r.setRoundTrip(rtt)
-					held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-					won := r.lockAsync(r.Manager, "a",
+				rig.ForEachCase(t, 1, redlock.Config{}, events, func(t *testing.T, r *rig.Rig, e event) {
+					r.SetRoundTrip(rig.RTT)
+					held := r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+					won := r.LockAsync(r.Manager, "a",
 						redlock.WithBackoff(pause), redlock.WithAttempts(attempts), redlock.WithWait(time.Hour))
 					settleWaiters()
 					requireNoFlood(r, 2*time.Minute)
@@ -86,13 +87,13 @@ func TestBackoff_LongWait(t *testing.T) {
 // A backoff that is always 0 retries at once.
 func TestBackoff_Zero(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		r.nodes[0].Set("a", "theirs", time.Hour)
-		won := r.lockAsync(r.Manager, "a", redlock.WithBackoff(constantPause(0)))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		r.Nodes[0].Set("a", "theirs", time.Hour)
+		won := r.LockAsync(r.Manager, "a", redlock.WithBackoff(constantPause(0)))
 		settleWaiters()
-		r.nodes[0].Do("DEL", "a") // which sends no notification
-		faketime.Advance(2 * rtt)
+		r.Nodes[0].Do("DEL", "a") // which sends no notification
+		faketime.Advance(2 * rig.RTT)
 		require.Equal(t, "calls that have returned", len(won), 1)
 	})
 }
@@ -101,23 +102,23 @@ func TestBackoff_Zero(t *testing.T) {
 func TestBackoff_SumOfPauses(t *testing.T) {
 	t.Parallel()
 	stops := map[string]time.Duration{"zero": 0, "negative": -time.Hour}
-	forEachCase(t, 1, redlock.Config{}, stops, func(t *testing.T, r *rig, stop time.Duration) {
-		r.setRoundTrip(rtt)
-		r.connect()
-		r.nodes[0].Set("a", "theirs", time.Hour)
+	rig.ForEachCase(t, 1, redlock.Config{}, stops, func(t *testing.T, r *rig.Rig, stop time.Duration) {
+		r.SetRoundTrip(rig.RTT)
+		r.Connect()
+		r.Nodes[0].Set("a", "theirs", time.Hour)
 		start := time.Now()
 		_, err := r.Lock(t.Context(), "a", redlock.WithBackoff(givingUp(stop)), redlock.WithAttempts(100))
 		require.ErrorIs(t, err, redlock.ErrTaken)
-		require.Between(t, "elapsed time", time.Since(start), 5*time.Minute, 5*time.Minute+5*rtt)
+		require.Between(t, "elapsed time", time.Since(start), 5*time.Minute, 5*time.Minute+5*rig.RTT)
 	})
 }
 
 // A caller whose first pause is long keeps it, so that a few attempts wait through a long outage.
 func TestBackoff_LongFirstPause(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Kill()
-		time.AfterFunc(7*time.Minute, r.nodes[0].Start)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Kill()
+		time.AfterFunc(7*time.Minute, r.Nodes[0].Start)
 		start := time.Now()
 		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(3), redlock.WithBackoff(constantPause(5*time.Minute)))
 		require.NoError(t, err)
@@ -129,20 +130,20 @@ func TestBackoff_LongFirstPause(t *testing.T) {
 func TestBackoff_AdvisedFormula(t *testing.T) {
 	t.Parallel()
 	advised := redlock.WithBackoff(func(attempt int) time.Duration { return 100 * time.Millisecond << min(attempt, 5) })
-	onBothTransports(t, 1, func(t *testing.T, r *rig) {
+	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
 		const outage = 3 * time.Second
 		for _, heldFor := range []time.Duration{0, 5 * time.Second, 20 * time.Second} {
-			r.nodes[0].Set("a", "another process", time.Hour)
+			r.Nodes[0].Set("a", "another process", time.Hour)
 			time.AfterFunc(heldFor, func() {
-				r.nodes[0].Kill()
+				r.Nodes[0].Kill()
 				faketime.Sleep(outage)
-				r.nodes[0].StartEmpty()
+				r.Nodes[0].StartEmpty()
 			})
 			start := time.Now()
 			lock, err := r.Lock(t.Context(), "a", advised, redlock.WithWait(30*time.Second))
 			require.NoError(t, err)
 			require.Between(t, "the delay after the outage", time.Since(start)-heldFor-outage, 0, 5*time.Second)
-			r.mustUnlock(lock)
+			r.MustUnlock(lock)
 		}
 	})
 }
@@ -150,8 +151,8 @@ func TestBackoff_AdvisedFormula(t *testing.T) {
 // A later pause ends after the length of the first, so a call without WithWait gives up that much sooner in an outage.
 func TestBackoff_GrowsInOutage(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Kill()
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Kill()
 		linear := redlock.WithBackoff(func(attempt int) time.Duration { return time.Duration(attempt) * 5 * time.Minute })
 		start := time.Now()
 		_, err := r.Lock(t.Context(), "a", linear)
@@ -163,12 +164,12 @@ func TestBackoff_GrowsInOutage(t *testing.T) {
 // The longest possible pause leaves a call with two attempts waiting for the release.
 func TestBackoff_MaxDuration(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-		won := r.lockAsync(r.Manager, "a", redlock.WithAttempts(2), redlock.WithBackoff(constantPause(math.MaxInt64)))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		won := r.LockAsync(r.Manager, "a", redlock.WithAttempts(2), redlock.WithBackoff(constantPause(math.MaxInt64)))
 		faketime.Advance(time.Minute)
-		r.mustUnlock(held)
+		r.MustUnlock(held)
 		require.Receive(t, "the waiter's lock", won)
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -25,38 +26,38 @@ import (
 var rarePolling = redlock.Config{RetryDelayMin: time.Minute, RetryDelayMax: time.Minute}
 
 // settleWaiters lets a new waiter make an attempt, subscribe and make another.
-func settleWaiters() { faketime.Advance(50 * rtt) }
+func settleWaiters() { faketime.Advance(50 * rig.RTT) }
 
 // A waiter in another process acquires a released lock within two round trips.
 func TestWait_Notified(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 5, rarePolling, map[string]func(*fakeredis.Node){
+	rig.ForEachCase(t, 5, rarePolling, map[string]func(*fakeredis.Node){
 		"healthy": func(*fakeredis.Node) {}, "a dead minority": (*fakeredis.Node).Kill,
 		"a silent minority": (*fakeredis.Node).Pause,
-	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-		each(r.nodes[:2], fault)
-		won := r.lockAsync(r.Manager, "a")
+	}, func(t *testing.T, r *rig.Rig, fault func(*fakeredis.Node)) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		rig.Each(r.Nodes[:2], fault)
+		won := r.LockAsync(r.Manager, "a")
 		faketime.Advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
 		require.Receive(t, "the waiter's lock", won)
-		require.Between(t, "elapsed time", time.Since(begun), 0, 2*rtt)
+		require.Between(t, "elapsed time", time.Since(begun), 0, 2*rig.RTT)
 	})
 }
 
 // Without notifications, a waiter acquires a released lock at its next poll.
 func TestWait_NoNotifications(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*fakeredis.Node){
 		"every message is lost": func(node *fakeredis.Node) { node.SetMute(true) },
 		"SUBSCRIBE denied":      func(node *fakeredis.Node) { node.Deny("subscribe") },
 		"PUBLISH denied":        func(node *fakeredis.Node) { node.Deny("publish") },
-	}, func(t *testing.T, r *rig, fault func(*fakeredis.Node)) {
-		each(r.nodes, fault)
-		held := r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-		won := r.lockAsync(r.Manager, "a")
+	}, func(t *testing.T, r *rig.Rig, fault func(*fakeredis.Node)) {
+		rig.Each(r.Nodes, fault)
+		held := r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+		won := r.LockAsync(r.Manager, "a")
 		faketime.Advance(10 * time.Second)
 		begun := time.Now()
 		_ = held.Unlock(t.Context())
@@ -68,11 +69,11 @@ func TestWait_NoNotifications(t *testing.T) {
 // A waiter acquires the lock of a crashed holder when its TTL ends.
 func TestWait_HolderCrashed(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		each(r.nodes, func(node *fakeredis.Node) { node.Set("a", "somebody who is gone", 5*time.Second) })
+	rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		rig.Each(r.Nodes, func(node *fakeredis.Node) { node.Set("a", "somebody who is gone", 5*time.Second) })
 		begun := time.Now()
-		<-r.lockAsync(r.Manager, "a")
+		<-r.LockAsync(r.Manager, "a")
 		require.Between(t, "elapsed time", time.Since(begun), 4900*time.Millisecond, 5300*time.Millisecond)
 	})
 }
@@ -81,18 +82,18 @@ func TestWait_HolderCrashed(t *testing.T) {
 func TestWait_ManyCallers(t *testing.T) {
 	t.Parallel()
 	ask := func(waiters int) (load int) {
-		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
-			r.setRoundTrip(rtt)
-			r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
-			faketime.Advance(10 * rtt) // until every node has it
-			before := r.commandCount()
+		rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
+			r.SetRoundTrip(rig.RTT)
+			r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(time.Hour))
+			faketime.Advance(10 * rig.RTT) // until every node has it
+			before := r.CommandCount()
 			var calls sync.WaitGroup
 			ctx, cancel := context.WithCancel(t.Context())
 			for range waiters {
 				calls.Go(func() { _, _ = r.Lock(ctx, "a") })
 			}
 			faketime.Advance(10 * time.Second)
-			load = r.commandCount() - before
+			load = r.CommandCount() - before
 			cancel()
 			calls.Wait()
 		})
@@ -106,16 +107,16 @@ func TestWait_ManyCallers(t *testing.T) {
 		many += ask(1000)
 	}
 	one, many = one/runs, many/runs
-	requireAtLeast(t, "commands for one waiter", one, 1)
+	rig.RequireAtLeast(t, "commands for one waiter", one, 1)
 	require.Between(t, "commands for 1000 waiters", many, 1, one+5)
 }
 
 // The callers of one manager are served in FIFO order, one round trip apart.
 func TestWait_LocalOrder(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.Manager, "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.Manager, "a")
 		order := make(chan int, 20)
 		for i := range cap(order) {
 			go func() {
@@ -136,16 +137,16 @@ func TestWait_LocalOrder(t *testing.T) {
 				t.Fatalf("caller %d has it before caller %d", got, want)
 			}
 		}
-		require.Between(t, "elapsed time", time.Since(begun), 0, 22*rtt)
+		require.Between(t, "elapsed time", time.Since(begun), 0, 22*rig.RTT)
 	})
 }
 
 // Callers that may not subscribe take turns promptly although other processes are subscribed.
 func TestWait_SubscribeDenied(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		for i, node := range r.nodes {
-			other := r.newClient(redis.Options{Addr: nodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		for i, node := range r.Nodes {
+			other := r.NewClient(redis.Options{Addr: rig.NodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
 			defer func() { _ = other.Close() }()
 			synctest.Wait()
 			node.Deny("subscribe")
@@ -180,10 +181,10 @@ func TestWait_NoStarvation(t *testing.T) {
 // 1/part of the turns. One of the 20 uses the options.
 func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 	t.Helper()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		ctx := withTimeout(t, 400*time.Millisecond)
-		other := r.newManager(redlock.Config{})
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		ctx := rig.WithTimeout(t, 400*time.Millisecond)
+		other := r.NewManager(redlock.Config{})
 		var turns, others atomic.Int32
 		var calls sync.WaitGroup
 		for i, m := range append(slices.Repeat([]*redlock.Manager{r.Manager}, 20), other) {
@@ -207,23 +208,23 @@ func longLine(t *testing.T, part int32, opts ...redlock.LockOption) {
 			})
 		}
 		calls.Wait()
-		requireAtLeast(t, "turns", turns.Load(), 2*part)
-		requireAtLeast(t, "turns of the other process", others.Load(), turns.Load()/part)
+		rig.RequireAtLeast(t, "turns", turns.Load(), 2*part)
+		rig.RequireAtLeast(t, "turns of the other process", others.Load(), turns.Load()/part)
 	})
 }
 
 // holdWithWaiters returns a lock with two waiters: a caller of the same manager, until giveUp is
 // called, and another process, whose lock arrives on other.
-func holdWithWaiters(r *rig) (lock *redlock.Lock, giveUp func(), other <-chan *redlock.Lock) {
-	r.setRoundTrip(rtt)
-	first := r.mustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
-	second := r.lockAsync(r.Manager, "a", redlock.WithTTL(time.Hour))
+func holdWithWaiters(r *rig.Rig) (lock *redlock.Lock, giveUp func(), other <-chan *redlock.Lock) {
+	r.SetRoundTrip(rig.RTT)
+	first := r.MustLock(r.Manager, "a", redlock.WithTTL(time.Hour))
+	second := r.LockAsync(r.Manager, "a", redlock.WithTTL(time.Hour))
 	settleWaiters()
-	ctx, giveUp := context.WithCancel(r.t.Context())
+	ctx, giveUp := context.WithCancel(r.T.Context())
 	go func() { _, _ = r.Lock(ctx, "a") }()
-	other = r.lockAsync(r.newManager(rarePolling), "a")
+	other = r.LockAsync(r.NewManager(rarePolling), "a")
 	settleWaiters()
-	r.mustUnlock(first) // the process learns that another one waits
+	r.MustUnlock(first) // the process learns that another one waits
 	lock = <-second
 	settleWaiters()
 	return lock, giveUp, other
@@ -232,13 +233,13 @@ func holdWithWaiters(r *rig) (lock *redlock.Lock, giveUp func(), other <-chan *r
 // A caller that gives up at its turn leaves the lock to another process.
 func TestWait_CanceledAtTurn(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _ = lock.Unlock(t.Context()) }()
-		faketime.Sleep(rtt / 2)
+		faketime.Sleep(rig.RTT / 2)
 		giveUp()
 		begun := time.Now()
-		r.mustUnlock(<-other)
+		r.MustUnlock(<-other)
 		require.Between(t, "elapsed time", time.Since(begun), 0, time.Second)
 	})
 }
@@ -246,26 +247,26 @@ func TestWait_CanceledAtTurn(t *testing.T) {
 // Twenty managers that start at the same moment find a winner within a few round trips.
 func TestWait_SimultaneousManagers(t *testing.T) {
 	t.Parallel()
-	bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 5, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		for range 19 {
-			r.newManager(redlock.Config{})
+			r.NewManager(redlock.Config{})
 		}
-		for _, m := range r.managers {
+		for _, m := range r.Managers {
 			require.NoError(t, m.Ping(t.Context()))
 		}
-		for _, node := range r.nodes {
-			node.SetDelay(rtt/4, rtt/4)
-			node.SetJitter(rtt / 2)
+		for _, node := range r.Nodes {
+			node.SetDelay(rig.RTT/4, rig.RTT/4)
+			node.SetJitter(rig.RTT / 2)
 		}
 		trips := make([]float64, max(*rounds, 10)) // fewer have no median to speak of
 		for round := range trips {
 			ctx, cancel := context.WithCancel(t.Context())
 			begun := time.Now()
 			var calls sync.WaitGroup
-			for _, m := range r.managers {
+			for _, m := range r.Managers {
 				calls.Go(func() {
 					if lock, err := m.Lock(ctx, fmt.Sprint("round ", round)); err == nil {
-						trips[round] = float64(time.Since(begun)) / float64(rtt)
+						trips[round] = float64(time.Since(begun)) / float64(rig.RTT)
 						cancel()
 						_ = lock.Unlock(t.Context())
 					}
@@ -273,7 +274,7 @@ func TestWait_SimultaneousManagers(t *testing.T) {
 			}
 			calls.Wait()
 			cancel()
-			requireAtLeast(t, fmt.Sprint("round trips to the winner of round ", round), trips[round], 0.5)
+			rig.RequireAtLeast(t, fmt.Sprint("round trips to the winner of round ", round), trips[round], 0.5)
 		}
 		slices.Sort(trips)
 		median, p99 := trips[len(trips)/2], trips[len(trips)*99/100]
@@ -289,23 +290,23 @@ func TestWait_NoMissedRelease(t *testing.T) {
 	t.Parallel()
 	asleep := false
 	for k := 1; !asleep; k++ {
-		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
-			other := r.newManager(redlock.Config{})
-			r.connect()
-			before := r.mustLock(other, "before", redlock.WithTTL(time.Hour))
-			opened := r.lockAsync(r.Manager, "before") // its subscription connection stays for the next
+		rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
+			other := r.NewManager(redlock.Config{})
+			r.Connect()
+			before := r.MustLock(other, "before", redlock.WithTTL(time.Hour))
+			opened := r.LockAsync(r.Manager, "before") // its subscription connection stays for the next
 			settleWaiters()
 			_ = before.Unlock(t.Context())
 			require.Receive(t, "the waiter's lock", opened)
-			held := r.mustLock(other, "a", redlock.WithTTL(time.Hour))
-			r.setRoundTrip(rtt)
+			held := r.MustLock(other, "a", redlock.WithTTL(time.Hour))
+			r.SetRoundTrip(rig.RTT)
 			reached := make(chan struct{})
-			r.net.OnMessage(func(message int) {
+			r.Net.OnMessage(func(message int) {
 				if message == k {
 					close(reached)
 				}
 			})
-			won := r.lockAsync(r.Manager, "a")
+			won := r.LockAsync(r.Manager, "a")
 			select {
 			case <-reached:
 			case <-time.After(time.Second):
@@ -315,7 +316,7 @@ func TestWait_NoMissedRelease(t *testing.T) {
 			require.NoError(t, held.Unlock(t.Context()))
 			require.Receive(t, "the waiter's lock", won)
 			// Joining the queue, the attempt of the first waiter, the subscription, and the attempt that wins.
-			require.Between(t, fmt.Sprint("handoff time after a release at message ", k), time.Since(begun), 0, 4*rtt)
+			require.Between(t, fmt.Sprint("handoff time after a release at message ", k), time.Since(begun), 0, 4*rig.RTT)
 		})
 	}
 }
@@ -323,36 +324,36 @@ func TestWait_NoMissedRelease(t *testing.T) {
 // The waiters of a manager share one Pub/Sub connection, which stays for 30s after the last one.
 func TestWait_SharedSubscription(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
 		waitBehindKey(r, r.Manager, time.Second) // the connection of the first wait does not stay
 		faketime.Advance(time.Second)
-		other := r.newManager(redlock.Config{})
-		one, two := r.mustLock(other, "1", redlock.WithTTL(time.Hour)), r.mustLock(other, "2", redlock.WithTTL(time.Hour))
-		first, second := r.lockAsync(r.Manager, "1"), r.lockAsync(r.Manager, "2")
+		other := r.NewManager(redlock.Config{})
+		one, two := r.MustLock(other, "1", redlock.WithTTL(time.Hour)), r.MustLock(other, "2", redlock.WithTTL(time.Hour))
+		first, second := r.LockAsync(r.Manager, "1"), r.LockAsync(r.Manager, "2")
 		settleWaiters()
-		waiting := len(r.nodes[0].Conns()) // one of each manager, and that of the waiters
-		r.mustUnlock(one)
-		r.mustUnlock(two)
-		r.mustUnlock(<-first)
-		r.mustUnlock(<-second)
+		waiting := len(r.Nodes[0].Conns()) // one of each manager, and that of the waiters
+		r.MustUnlock(one)
+		r.MustUnlock(two)
+		r.MustUnlock(<-first)
+		r.MustUnlock(<-second)
 		faketime.Advance(time.Second) // for which the manager expects its callers to return
 		faketime.Advance(25 * time.Second)
-		stays := len(r.nodes[0].Conns())
+		stays := len(r.Nodes[0].Conns())
 		faketime.Advance(6 * time.Second)
 		require.Equal(t, "connections while waiting", waiting, 3)
 		require.Equal(t, "connections after 26s", stays, 3)
-		require.Equal(t, "connections after 32s", len(r.nodes[0].Conns()), 2)
-		require.Equal(t, "subscribers", r.nodes[0].Subscribers("redlock:released:0:1"), 0)
+		require.Equal(t, "connections after 32s", len(r.Nodes[0].Conns()), 2)
+		require.Equal(t, "subscribers", r.Nodes[0].Subscribers("redlock:released:0:1"), 0)
 	})
 }
 
 // A caller that gives up does not consume the notification of the caller ahead of it.
 func TestWait_CanceledBehind(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		lock := r.mustLock(r.newManager(rarePolling), "a")
-		won := r.lockAsync(r.Manager, "a")
+	rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		lock := r.MustLock(r.NewManager(rarePolling), "a")
+		won := r.LockAsync(r.Manager, "a")
 		settleWaiters()
 		ctx, cancel := context.WithCancel(t.Context())
 		behind := make(chan error)
@@ -361,8 +362,8 @@ func TestWait_CanceledBehind(t *testing.T) {
 			behind <- err
 		}()
 		settleWaiters()
-		r.nodes[0].Kill()
-		r.nodes[1].OnCommand(when("EVAL", fakeredis.Action{Delay: 20 * time.Millisecond}))
+		r.Nodes[0].Kill()
+		r.Nodes[1].OnCommand(rig.When("EVAL", fakeredis.Action{Delay: 20 * time.Millisecond}))
 		start := time.Now()
 		go func() {
 			if err := lock.Unlock(t.Context()); err != nil {
@@ -372,7 +373,7 @@ func TestWait_CanceledBehind(t *testing.T) {
 		faketime.Advance(10 * time.Millisecond) // one of two nodes has published the release
 		cancel()
 		<-behind
-		r.mustUnlock(<-won)
+		r.MustUnlock(<-won)
 		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }
@@ -381,9 +382,9 @@ func TestWait_CanceledBehind(t *testing.T) {
 func TestWait_LocalHolderExpires(t *testing.T) {
 	t.Parallel()
 	for last := range 8 {
-		bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
-			for i := range r.nodes { // another process waits
-				other := r.newClient(redis.Options{Addr: nodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
+		rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
+			for i := range r.Nodes { // another process waits
+				other := r.NewClient(redis.Options{Addr: rig.NodeAddress(i)}).Subscribe(t.Context(), "redlock:released:0:a")
 				defer func() { _ = other.Close() }()
 				synctest.Wait()
 			}
@@ -417,37 +418,37 @@ func TestWait_LocalHolderExpires(t *testing.T) {
 // A lock that no local caller will acquire goes to another process.
 func TestWait_NoLocalSuccessor(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
+	rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
 		lock, giveUp, other := holdWithWaiters(r)
 		go func() { _, _ = r.Lock(t.Context(), "a", redlock.WithAttempts(1)) }()
-		faketime.Sleep(rtt / 4) // its attempt is in flight
+		faketime.Sleep(rig.RTT / 4) // its attempt is in flight
 		giveUp()
-		faketime.Sleep(rtt / 2)
+		faketime.Sleep(rig.RTT / 2)
 		start := time.Now()
 		go func() {
 			if err := lock.Unlock(t.Context()); err != nil {
 				t.Errorf("Unlock = %v, want nil", err)
 			}
 		}()
-		r.mustUnlock(<-other)
+		r.MustUnlock(<-other)
 		require.Between(t, "elapsed time", time.Since(start), 0, time.Second)
 	})
 }
 
 // burst calls Do from n goroutines, each of which holds "a" for a while, and returns their errors.
-func burst(r *rig, n int, hold time.Duration, opts ...redlock.LockOption) []error {
+func burst(r *rig.Rig, n int, hold time.Duration, opts ...redlock.LockOption) []error {
 	errs := make([]error, n)
 	var callers sync.WaitGroup
 	for i := range n {
 		callers.Go(func() {
 			ran := false
-			errs[i] = r.Do(r.t.Context(), "a", func(context.Context, *redlock.Lock) error {
+			errs[i] = r.Do(r.T.Context(), "a", func(context.Context, *redlock.Lock) error {
 				ran = true
 				faketime.Sleep(hold)
 				return nil
 			}, opts...)
 			if errs[i] == nil && !ran {
-				r.t.Error("Do = nil without calling its function")
+				r.T.Error("Do = nil without calling its function")
 			}
 		})
 	}
@@ -460,8 +461,8 @@ func TestWait_LimitReportsTaken(t *testing.T) {
 	t.Parallel()
 	for _, permits := range [][]redlock.LockOption{nil, {redlock.WithPermits(2)}} {
 		for wait := 200 * time.Millisecond; wait < 208*time.Millisecond; wait += time.Millisecond {
-			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				r.setRoundTrip(rtt)
+			rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+				r.SetRoundTrip(rig.RTT)
 				errs := slices.DeleteFunc(burst(r, 100, 5*time.Millisecond, append(permits, redlock.WithWait(wait))...),
 					func(err error) bool { return err == nil })
 				wrong := slices.IndexFunc(errs, func(err error) bool {
@@ -479,22 +480,22 @@ func TestWait_LimitReportsTaken(t *testing.T) {
 func TestWait_AttemptsDuration(t *testing.T) {
 	t.Parallel()
 	const delay = 300 * time.Millisecond
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
-		"first": func(*rig) {},
-		"woken": func(r *rig) {
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*rig.Rig){
+		"first": func(*rig.Rig) {},
+		"woken": func(r *rig.Rig) {
 			for i := range 50 {
 				time.AfterFunc(time.Duration(i+1)*10*time.Millisecond, func() {
-					each(r.nodes, func(n *fakeredis.Node) { n.Do("PUBLISH", "redlock:released:0:a", "") })
+					rig.Each(r.Nodes, func(n *fakeredis.Node) { n.Do("PUBLISH", "redlock:released:0:a", "") })
 				})
 			}
 		},
-		"behind a process": func(r *rig) { enqueue(r, 1) },
-		"behind a caller":  func(r *rig) { go func() { _, _ = r.Lock(r.t.Context(), "a") }(); settleWaiters() },
+		"behind a process": func(r *rig.Rig) { enqueue(r, 1) },
+		"behind a caller":  func(r *rig.Rig) { go func() { _, _ = r.Lock(r.T.Context(), "a") }(); settleWaiters() },
 		"without a queue":  refusals["keys"],
-	}, func(t *testing.T, r *rig, prepare func(*rig)) {
-		r.setRoundTrip(rtt)
-		r.connect()
-		r.mustLock(r.newManager(rarePolling), "a", redlock.WithTTL(time.Hour))
+	}, func(t *testing.T, r *rig.Rig, prepare func(*rig.Rig)) {
+		r.SetRoundTrip(rig.RTT)
+		r.Connect()
+		r.MustLock(r.NewManager(rarePolling), "a", redlock.WithTTL(time.Hour))
 		prepare(r)
 		for _, attempts := range []int{4, 2, 1} {
 			start := time.Now()
@@ -502,7 +503,7 @@ func TestWait_AttemptsDuration(t *testing.T) {
 				redlock.WithAttempts(attempts), redlock.WithBackoff(func(int) time.Duration { return delay }))
 			want := time.Duration(attempts-1) * delay
 			require.ErrorIs(t, err, redlock.ErrTaken)
-			require.Between(t, fmt.Sprintf("duration of %d attempts", attempts), time.Since(start), want, want+5*rtt)
+			require.Between(t, fmt.Sprintf("duration of %d attempts", attempts), time.Since(start), want, want+5*rig.RTT)
 		}
 	})
 }
@@ -510,10 +511,10 @@ func TestWait_AttemptsDuration(t *testing.T) {
 // Callers with an attempt limit wait in line like any other.
 func TestWait_AttemptsBurst(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
 		require.NoError(t, errors.Join(burst(r, 100, 5*time.Millisecond, redlock.WithAttempts(32))...))
-		require.Between(t, "requests for 100 turns", r.commandCount(), 100, 250)
+		require.Between(t, "requests for 100 turns", r.CommandCount(), 100, 250)
 	})
 }
 
@@ -522,10 +523,10 @@ func TestWait_LateOutage(t *testing.T) {
 	t.Parallel()
 	quick := redlock.Config{RetryDelayMin: 10 * time.Millisecond, RetryDelayMax: 10 * time.Millisecond}
 	for outage, want := range map[time.Duration]error{900 * time.Millisecond: nil, 5 * time.Second: redlock.ErrNoQuorum} {
-		bubble(t, 3, quick, func(t *testing.T, r *rig) {
-			r.mustLock(r.newManager(redlock.Config{}), "a", redlock.WithTTL(10*time.Second))
-			time.AfterFunc(3*time.Second, func() { each(r.nodes, (*fakeredis.Node).Kill) })
-			time.AfterFunc(3*time.Second+outage, func() { each(r.nodes, (*fakeredis.Node).Start) })
+		rig.Bubble(t, 3, quick, func(t *testing.T, r *rig.Rig) {
+			r.MustLock(r.NewManager(redlock.Config{}), "a", redlock.WithTTL(10*time.Second))
+			time.AfterFunc(3*time.Second, func() { rig.Each(r.Nodes, (*fakeredis.Node).Kill) })
+			time.AfterFunc(3*time.Second+outage, func() { rig.Each(r.Nodes, (*fakeredis.Node).Start) })
 			for _, err := range burst(r, 3, 0) {
 				if !errors.Is(err, want) {
 					t.Errorf("an outage of %v: got %v, want %v", outage, err, want)
@@ -539,17 +540,17 @@ func TestWait_LateOutage(t *testing.T) {
 // Lock sends its request even if the manager believes that it holds the resource.
 func TestWait_StaleLocalHolder(t *testing.T) {
 	t.Parallel()
-	forEachCase(t, 3, redlock.Config{}, map[string]func(*rig){
-		"forced":  func(r *rig) { require.NoError(t, r.newManager(redlock.Config{}).ForceUnlock(r.t.Context(), "a")) },
-		"expired": func(r *rig) { r.net.AdvanceClocks(2 * time.Hour) },
-	}, func(t *testing.T, r *rig, remove func(*rig)) {
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]func(*rig.Rig){
+		"forced":  func(r *rig.Rig) { require.NoError(t, r.NewManager(redlock.Config{}).ForceUnlock(r.T.Context(), "a")) },
+		"expired": func(r *rig.Rig) { r.Net.AdvanceClocks(2 * time.Hour) },
+	}, func(t *testing.T, r *rig.Rig, remove func(*rig.Rig)) {
 		long := redlock.WithTTL(time.Hour)
-		stale := r.mustLock(r.Manager, "a", long)
+		stale := r.MustLock(r.Manager, "a", long)
 		remove(r)
 		_, err := r.Lock(t.Context(), "a", long, redlock.WithWait(time.Millisecond))
 		require.NoError(t, err)
 		require.Equal(t, "stale.Valid", stale.Valid(), false)
-		waiting := r.lockAsync(r.Manager, "a", long, redlock.WithWait(2*time.Second))
+		waiting := r.LockAsync(r.Manager, "a", long, redlock.WithWait(2*time.Second))
 		settleWaiters()
 		remove(r)
 		require.Receive(t, "the waiter's lock", waiting)
@@ -565,15 +566,15 @@ func TestWait_LongBackoff(t *testing.T) {
 	}
 	for name, failure := range failures {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-				r.connect()
-				each(r.nodes, func(n *fakeredis.Node) { n.FailWith(failure.command, failure.reply) })
+			rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+				r.Connect()
+				rig.Each(r.Nodes, func(n *fakeredis.Node) { n.FailWith(failure.command, failure.reply) })
 				go func() {
-					_ = r.Do(t.Context(), "a", noWork, redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
+					_ = r.Do(t.Context(), "a", rig.NoWork, redlock.WithBackoff(func(int) time.Duration { return time.Hour }))
 				}()
 				faketime.Advance(200 * time.Millisecond)
-				each(r.nodes, func(n *fakeredis.Node) { n.FailWith(failure.command, "") })
-				require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(500*time.Millisecond)))
+				rig.Each(r.Nodes, func(n *fakeredis.Node) { n.FailWith(failure.command, "") })
+				require.NoError(t, r.Do(t.Context(), "a", rig.NoWork, redlock.WithWait(500*time.Millisecond)))
 			})
 		})
 	}
@@ -582,16 +583,16 @@ func TestWait_LongBackoff(t *testing.T) {
 // A caller does not queue behind a holder with its own token.
 func TestWait_OwnToken(t *testing.T) {
 	t.Parallel()
-	behindEachHolder(t, func(t *testing.T, r *rig, held *redlock.Lock, opts []redlock.LockOption) {
+	behindEachHolder(t, func(t *testing.T, r *rig.Rig, held *redlock.Lock, opts []redlock.LockOption) {
 		opts = append(opts, redlock.WithWait(time.Second))
-		next := enqueue(r, 1, append(opts, jobToken)...)[0]
+		next := enqueue(r, 1, append(opts, rig.JobToken)...)[0]
 		enqueue(r, 1, opts...)
-		m := r.newManager(rarePolling)
+		m := r.NewManager(rarePolling)
 		go func() { _, _ = m.Lock(t.Context(), "a", opts...) }()
 		settleWaiters()
 		handOver(r, held, next, time.Second)
 		for _, m := range []*redlock.Manager{m, next.Manager} {
-			_, err := m.Lock(t.Context(), "a", append(opts, jobToken)...)
+			_, err := m.Lock(t.Context(), "a", append(opts, rig.JobToken)...)
 			require.ErrorIs(t, err, redlock.ErrAlreadyHeld)
 		}
 	})
@@ -600,9 +601,9 @@ func TestWait_OwnToken(t *testing.T) {
 // WithWait outlasts an outage, does not limit the function, and does not hold up callers without it.
 func TestWait_LimitOutlastsOutage(t *testing.T) {
 	t.Parallel()
-	onBothTransports(t, 3, func(t *testing.T, r *rig) {
-		each(r.nodes, (*fakeredis.Node).Kill)
-		time.AfterFunc(8*time.Second-maxGrace, func() { each(r.nodes, (*fakeredis.Node).Start) })
+	rig.OnBothTransports(t, 3, func(t *testing.T, r *rig.Rig) {
+		rig.Each(r.Nodes, (*fakeredis.Node).Kill)
+		time.AfterFunc(8*time.Second-rig.MaxGrace, func() { rig.Each(r.Nodes, (*fakeredis.Node).Start) })
 		start := time.Now()
 		var queued sync.WaitGroup
 		queued.Go(func() {
@@ -616,7 +617,7 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 			return ctx.Err()
 		}, redlock.WithWait(11*time.Second)))
 		queued.Wait()
-		requireAtLeast(t, "duration of the outage and the function", time.Since(start), 28*time.Second)
+		rig.RequireAtLeast(t, "duration of the outage and the function", time.Since(start), 28*time.Second)
 	})
 }
 
@@ -624,15 +625,15 @@ func TestWait_LimitOutlastsOutage(t *testing.T) {
 func TestWait_LimitReached(t *testing.T) {
 	t.Parallel()
 	type row struct {
-		prepare func(*rig)
+		prepare func(*rig.Rig)
 		want    error
 	}
-	forEachCase(t, 3, redlock.Config{}, map[string]row{
-		"held elsewhere": {func(r *rig) { r.mustLock(r.newManager(redlock.Config{}), "a") }, redlock.ErrTaken},
-		"held here":      {func(r *rig) { r.mustLock(r.Manager, "a") }, redlock.ErrTaken},
-		"killed":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Kill) }, redlock.ErrNoQuorum},
-		"paused":         {func(r *rig) { each(r.nodes, (*fakeredis.Node).Pause) }, redlock.ErrNoQuorum},
-	}, func(t *testing.T, r *rig, row row) {
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]row{
+		"held elsewhere": {func(r *rig.Rig) { r.MustLock(r.NewManager(redlock.Config{}), "a") }, redlock.ErrTaken},
+		"held here":      {func(r *rig.Rig) { r.MustLock(r.Manager, "a") }, redlock.ErrTaken},
+		"killed":         {func(r *rig.Rig) { rig.Each(r.Nodes, (*fakeredis.Node).Kill) }, redlock.ErrNoQuorum},
+		"paused":         {func(r *rig.Rig) { rig.Each(r.Nodes, (*fakeredis.Node).Pause) }, redlock.ErrNoQuorum},
+	}, func(t *testing.T, r *rig.Rig, row row) {
 		row.prepare(r)
 		var callers sync.WaitGroup
 		for _, wait := range []time.Duration{5 * time.Second, time.Second} {
@@ -652,21 +653,21 @@ func TestWait_LimitReached(t *testing.T) {
 }
 
 // waitBehindKey has m wait two seconds for a key with the given TTL.
-func waitBehindKey(r *rig, m *redlock.Manager, ttl time.Duration) {
-	for _, n := range r.nodes {
+func waitBehindKey(r *rig.Rig, m *redlock.Manager, ttl time.Duration) {
+	for _, n := range r.Nodes {
 		n.Set("a", "theirs", ttl)
 	}
-	if lock, err := m.Lock(r.t.Context(), "a", redlock.WithWait(2*time.Second)); err == nil {
-		r.mustUnlock(lock)
+	if lock, err := m.Lock(r.T.Context(), "a", redlock.WithWait(2*time.Second)); err == nil {
+		r.MustUnlock(lock)
 	}
 }
 
 // A short wait acquires a free lock although the manager must connect first.
 func TestWait_LimitWhileConnecting(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(40 * time.Millisecond)
-		require.NoError(t, r.Do(t.Context(), "a", noWork, redlock.WithWait(100*time.Millisecond)))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(40 * time.Millisecond)
+		require.NoError(t, r.Do(t.Context(), "a", rig.NoWork, redlock.WithWait(100*time.Millisecond)))
 	})
 }
 
@@ -679,15 +680,15 @@ func TestWait_Overload(t *testing.T) {
 		opts     []redlock.LockOption
 		cycle    time.Duration // from one holder to the next, at best
 	}
-	forEachCase(t, 1, redlock.Config{}, map[string]row{
+	rig.ForEachCase(t, 1, redlock.Config{}, map[string]row{
 		"one manager":  {1, nil, hold + roundTrip},
 		"ten managers": {10, nil, hold + 2*roundTrip},
 		"WithWait":     {1, []redlock.LockOption{redlock.WithWait(150 * time.Millisecond)}, hold + roundTrip},
 		"permit":       {4, []redlock.LockOption{redlock.WithPermits(1)}, hold + 3*roundTrip},
-	}, func(t *testing.T, r *rig, row row) {
-		r.setRoundTrip(roundTrip)
+	}, func(t *testing.T, r *rig.Rig, row row) {
+		r.SetRoundTrip(roundTrip)
 		for range row.managers - 1 {
-			r.newManager(redlock.Config{})
+			r.NewManager(redlock.Config{})
 		}
 		var served atomic.Int64
 		var callers sync.WaitGroup
@@ -696,8 +697,8 @@ func TestWait_Overload(t *testing.T) {
 				served.Store(0)
 			}
 			callers.Go(func() {
-				ctx := withTimeout(t, 200*time.Millisecond)
-				if lock, err := r.managers[i%row.managers].Lock(ctx, "a", row.opts...); err == nil {
+				ctx := rig.WithTimeout(t, 200*time.Millisecond)
+				if lock, err := r.Managers[i%row.managers].Lock(ctx, "a", row.opts...); err == nil {
 					served.Add(1)
 					faketime.Sleep(hold)
 					_ = lock.Unlock(t.Context())
@@ -707,28 +708,28 @@ func TestWait_Overload(t *testing.T) {
 		}
 		got := served.Load()
 		callers.Wait()
-		requireAtLeast(t, "callers served in a second", got, int64(length/row.cycle)*9/10)
+		rig.RequireAtLeast(t, "callers served in a second", got, int64(length/row.cycle)*9/10)
 	})
 }
 
 // The release channel has the name that a client's hook has given to the key, and the waiter finds it.
 func TestWait_PrefixHook(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
 		c := &contest{r: r, hold: 10 * time.Millisecond}
-		ctx := withTimeout(t, 2*time.Second)
+		ctx := rig.WithTimeout(t, 2*time.Second)
 		var turns []*atomic.Int64
 		for range 3 {
-			client := r.newClient(redis.Options{})
+			client := r.NewClient(redis.Options{})
 			client.AddHook(prefixHook("app:"))
-			turns = append(turns, c.loop(ctx, r.newManager(onClient(client))))
+			turns = append(turns, c.loop(ctx, r.NewManager(rig.OnClient(client))))
 			faketime.Advance(100 * time.Millisecond)
 		}
 		c.loops.Wait()
-		r.requireExecuted("app:a", 1)
+		r.RequireExecuted("app:a", 1)
 		for i, own := range turns {
-			requireAtLeast(t, fmt.Sprint("turns of manager ", i), own.Load(), 35)
+			rig.RequireAtLeast(t, fmt.Sprint("turns of manager ", i), own.Load(), 35)
 		}
 	})
 }
@@ -756,11 +757,11 @@ func (h prefixHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 // Behind another library's key, a caller with a limit makes its attempts, and one more when it joins the queue.
 func TestWait_AttemptsForeignKey(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Set("a", "theirs", 0)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Set("a", "theirs", 0)
 		_, err := r.Lock(t.Context(), "a", redlock.WithAttempts(3))
 		require.ErrorIs(t, err, redlock.ErrTaken)
-		acquires := slices.DeleteFunc(r.nodes[0].Commands(), func(c fakeredis.Command) bool {
+		acquires := slices.DeleteFunc(r.Nodes[0].Commands(), func(c fakeredis.Command) bool {
 			return !slices.Contains(c.Args, "a") || !slices.Contains(c.Args, "10000")
 		})
 		require.Between(t, "acquires", len(acquires), 3, 4)
@@ -770,28 +771,28 @@ func TestWait_AttemptsForeignKey(t *testing.T) {
 // A waiter sends its acquire right behind the release of its own manager, however long that has held the lock.
 func TestWait_LocalHandoff(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, rarePolling, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.Manager, "a")
-		won := r.lockAsync(r.Manager, "a")
+	rig.Bubble(t, 3, rarePolling, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.Manager, "a")
+		won := r.LockAsync(r.Manager, "a")
 		settleWaiters()
 		start := time.Now()
-		r.mustUnlock(held)
+		r.MustUnlock(held)
 		require.Receive(t, "the waiter's lock", won)
-		require.Equal(t, "the time of the handoff", time.Since(start), rtt)
+		require.Equal(t, "the time of the handoff", time.Since(start), rig.RTT)
 	})
 }
 
 // A caller that has waited for long gives up as soon in an outage as a new one.
 func TestWait_OutageAfterBackoff(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Set("a", fmt.Sprintf("%032x@other", 1), time.Hour)
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Set("a", fmt.Sprintf("%032x@other", 1), time.Hour)
 		failed := make(chan error)
-		go func() { failed <- r.Do(t.Context(), "a", noWork) }()
+		go func() { failed <- r.Do(t.Context(), "a", rig.NoWork) }()
 		faketime.Advance(time.Minute)
 		rejected := make(chan time.Time, 100)
-		r.nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
+		r.Nodes[0].OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
 			if slices.Contains(c.Args, "10000") { // the TTL of an acquire
 				rejected <- time.Now()
 				a.Reply = "-OOM command not allowed\r\n"
@@ -806,10 +807,10 @@ func TestWait_OutageAfterBackoff(t *testing.T) {
 // A wait that ends beside a dead minority reports the holder, and not an outage.
 func TestWait_DeadMinority(t *testing.T) {
 	t.Parallel()
-	bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.nodes[0].Kill()
-		r.mustLock(r.newManager(redlock.Config{}), "a")
-		_, err := r.Lock(withTimeout(t, time.Second), "a")
+	rig.Bubble(t, 3, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.Nodes[0].Kill()
+		r.MustLock(r.NewManager(redlock.Config{}), "a")
+		_, err := r.Lock(rig.WithTimeout(t, time.Second), "a")
 		require.ErrorIs(t, err, redlock.ErrTaken)
 		require.NotErrorIs(t, err, redlock.ErrNoQuorum)
 	})
@@ -820,7 +821,7 @@ type slowContext struct{ context.Context }
 
 func (c slowContext) Err() error {
 	if c.Context.Err() != nil {
-		faketime.Sleep(rtt)
+		faketime.Sleep(rig.RTT)
 	}
 	return c.Context.Err()
 }
@@ -833,18 +834,18 @@ func TestWait_DeadlineInAttempt(t *testing.T) {
 		deadline time.Duration
 		down     int
 	}
-	forEachCase(t, 3, redlock.Config{}, map[string]row{
-		"healthy":       {nil, rtt / 2, 0},
-		"dead minority": {nil, rtt / 2, 1},
-		"reader":        {[]redlock.LockOption{redlock.WithShared()}, rtt / 2, 0},
-		"second round":  {[]redlock.LockOption{redlock.WithNoExpiry()}, rtt * 3 / 2, 0},
-	}, func(t *testing.T, r *rig, row row) {
-		each(r.nodes[:row.down], (*fakeredis.Node).Kill)
-		r.mustUnlock(r.mustLock(r.Manager, "b", row.opts...)) // connects, and loads the scripts
-		r.setRoundTrip(rtt)
+	rig.ForEachCase(t, 3, redlock.Config{}, map[string]row{
+		"healthy":       {nil, rig.RTT / 2, 0},
+		"dead minority": {nil, rig.RTT / 2, 1},
+		"reader":        {[]redlock.LockOption{redlock.WithShared()}, rig.RTT / 2, 0},
+		"second round":  {[]redlock.LockOption{redlock.WithNoExpiry()}, rig.RTT * 3 / 2, 0},
+	}, func(t *testing.T, r *rig.Rig, row row) {
+		rig.Each(r.Nodes[:row.down], (*fakeredis.Node).Kill)
+		r.MustUnlock(r.MustLock(r.Manager, "b", row.opts...)) // connects, and loads the scripts
+		r.SetRoundTrip(rig.RTT)
 		errs := make(chan error, 2)
 		for range cap(errs) {
-			ctx := slowContext{withTimeout(t, row.deadline)}
+			ctx := slowContext{rig.WithTimeout(t, row.deadline)}
 			go func() {
 				_, err := r.Lock(ctx, "a", row.opts...)
 				errs <- err
@@ -855,23 +856,23 @@ func TestWait_DeadlineInAttempt(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.NotErrorIs(t, err, redlock.ErrNoQuorum)
 		}
-		r.requireExecuted("a", 2)
+		r.RequireExecuted("a", 2)
 	})
 }
 
 // A canceled attempt announces the release of its keys, because they may have made a waiter's attempt fail.
 func TestWait_CanceledRival(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, rarePolling, func(t *testing.T, r *rig) {
-		r.connect()
-		releases := r.newClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
+	rig.Bubble(t, 1, rarePolling, func(t *testing.T, r *rig.Rig) {
+		r.Connect()
+		releases := r.NewClient(redis.Options{}).Subscribe(t.Context(), "redlock:released:0:a")
 		defer releases.Close()
 		_, err := releases.Receive(t.Context())
 		require.NoError(t, err)
-		r.setRoundTrip(rtt)
-		_, err = r.TryLock(withTimeout(t, rtt*3/4), "a")
+		r.SetRoundTrip(rig.RTT)
+		_, err = r.TryLock(rig.WithTimeout(t, rig.RTT*3/4), "a")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		_, err = releases.ReceiveTimeout(t.Context(), 2*rtt)
+		_, err = releases.ReceiveTimeout(t.Context(), 2*rig.RTT)
 		require.NoError(t, err)
 	})
 }
@@ -879,15 +880,15 @@ func TestWait_CanceledRival(t *testing.T) {
 // A caller keeps its turn while it has time for a few attempts.
 func TestWait_NearDeadline(t *testing.T) {
 	t.Parallel()
-	bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig) {
-		r.setRoundTrip(rtt)
-		held := r.mustLock(r.Manager, "a")
-		first := r.lockAsync(r.Manager, "a", redlock.WithWait(15*rtt))
-		faketime.Advance(rtt)
-		second := r.lockAsync(r.Manager, "a")
-		faketime.Advance(rtt)
-		r.mustUnlock(held)
-		r.mustUnlock(require.Receive(t, "the first caller's lock", first))
+	rig.Bubble(t, 1, redlock.Config{}, func(t *testing.T, r *rig.Rig) {
+		r.SetRoundTrip(rig.RTT)
+		held := r.MustLock(r.Manager, "a")
+		first := r.LockAsync(r.Manager, "a", redlock.WithWait(15*rig.RTT))
+		faketime.Advance(rig.RTT)
+		second := r.LockAsync(r.Manager, "a")
+		faketime.Advance(rig.RTT)
+		r.MustUnlock(held)
+		r.MustUnlock(require.Receive(t, "the first caller's lock", first))
 		require.Receive(t, "the second caller's lock", second)
 	})
 }
