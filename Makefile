@@ -152,7 +152,7 @@ SIMULATE ?= 2m
 simulate: ## Run all cells of the fault matrix, and then the simulations for SIMULATE=2m, with random seeds
 	$(GO) -C internal/testing/table test -count=1 -timeout 60m -table.all -table.seed 0
 	$(GO) test -count=1 -run '^(TestTryLock_OneWinner|TestRenew_LossBeforeNextHolder|TestWait_SimultaneousManagers)$$' ./redlock -rounds 500
-	$(GO) test -count=1 -timeout 0 -parallel 8 -run '^TestSimulation(_Progress|_Revival|_Overlap|_SlowNode|_Grace)?$$' ./redlock -sim.seed 0 -sim.duration $(SIMULATE)
+	$(GO) test -count=1 -timeout 0 -parallel 8 -run '^TestSimulation(_Progress|_Revival|_Overlap|_SlowNode|_Grace)?$$' ./internal/testing/simulation -sim.seed 0 -sim.duration $(SIMULATE)
 
 servers: redis ## Get every supported server: as an image, or else unpacked under .bin
 	@scripts/images.sh --pull || scripts/servers.sh redis-6.0 redis-7.0 redis-8.0 valkey-8.1 valkey-9

@@ -1,4 +1,4 @@
-package redlock_test
+package simulation_test
 
 import (
 	"flag"
@@ -24,7 +24,7 @@ var (
 
 // TestSimulation checks that a resource never has a writer and another holder, and that a
 // minority failure loses no lock, under random workloads and faults in fake
-// time. The properties are listed in simulation_check_test.go.
+// time. The properties are listed in check_test.go.
 //
 // A seed fixes the simulation's choices, but not the library's jitter or the
 // order of goroutines, so a failure may take several runs to reproduce.
@@ -187,7 +187,8 @@ func (s *simulation) report() {
 	s.historyMu.Lock()
 	defer s.historyMu.Unlock()
 	test, _, _ := strings.Cut(s.t.Name(), "/")
-	s.t.Logf("replay: go test ./redlock -run '^%s$' -count 50 -failfast -sim.trace -sim.seeds 1 -sim.seed %d\n%s",
+	s.t.Logf("replay: go test ./internal/testing/simulation -run '^%s$' -count 50 -failfast "+
+		"-sim.trace -sim.seeds 1 -sim.seed %d\n%s",
 		test, s.seed, strings.Join(s.history, "\n"))
 }
 
