@@ -24,7 +24,8 @@ import (
 type Listing struct {
 	Locks []ListedLock // sorted by Resource
 
-	// Marks only record that a scheduled run has started, for package recipes or gocronredlock. They are sorted too.
+	// Marks only record that a scheduled run has started, for package recipes or gocronredlock. For a job with
+	// AtLeastOnce, they record that it has finished. They are sorted too.
 	Marks []ListedLock `json:",omitempty"`
 
 	// Skipped is about how many other strings have the prefix. They are the application's data, or locks
