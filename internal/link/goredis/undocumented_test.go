@@ -247,6 +247,55 @@ func TestUndocumented_SlotMap(t *testing.T) {
 	})
 }
 
+// A copy of a cluster client's options creates a client that connects in the same way, and closing that leaves the
+// first one working.
+func TestUndocumented_CopiedOptions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		r := newClusterRoute(t, network, network.StartCluster(t, 3))
+		options := *r.cluster.Options()
+		second := redis.NewClusterClient(&options)
+		mustPipeline(t, second, "SET", "a", "1")
+		require.NoError(t, second.Close())
+
+		value, err := r.cluster.Get(t.Context(), "a").Result()
+		require.NoError(t, err)
+		require.Equal(t, "the value that the second client has set", value, "1")
+	})
+}
+
+// A reload of the slot map that begins during another sends no request of its own, and ends with that one.
+func TestUndocumented_SharedReload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := fakeredis.NewNet()
+		cluster := network.StartCluster(t, 3)
+		r := newClusterRoute(t, network, cluster)
+		var requests atomic.Int32
+		count := func(c fakeredis.Command) (a fakeredis.Action) {
+			if c.Name == "CLUSTER" {
+				requests.Add(1)
+			}
+			return a
+		}
+		for _, shard := range cluster.Shards() {
+			shard.Master().OnCommand(count)
+			shard.Master().SetDelay(100*time.Millisecond, 100*time.Millisecond)
+			shard.Replica().OnCommand(count)
+			shard.Replica().SetDelay(100*time.Millisecond, 100*time.Millisecond)
+		}
+		firstEnded := make(chan time.Time, 1)
+		go func() {
+			r.reloadSlots(t.Context())
+			firstEnded <- time.Now()
+		}()
+		faketime.Advance(50 * time.Millisecond)
+		r.reloadSlots(t.Context())
+		secondEnded := time.Now()
+		require.Equal(t, "the time between the ends of the reloads", secondEnded.Sub(<-firstEnded), 0)
+		require.Equal(t, "requests for the slot map", requests.Load(), 1)
+	})
+}
+
 // With shardsFilter, a client uses CLUSTER SLOTS only while CLUSTER SHARDS lists a master that has been replaced.
 func TestUndocumented_ShardsFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
