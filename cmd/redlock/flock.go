@@ -23,7 +23,7 @@ type flockFlags struct {
 func (f *flockFlags) register(flags *pflag.FlagSet) {
 	flags.SetNormalizeFunc(expandFlockOption)
 	flags.SetInterspersed(false) // see parseOperands
-	flags.StringVarP(&f.script, "command", "c", "", "run this `string` with $SHELL")
+	flags.StringVarP(&f.script, "command", "c", "", "run this `string` with $SHELL -c")
 	flags.BoolVarP(&f.detach, "close", "o", false, "release the lock when COMMAND exits, and leave its children running")
 	flags.BoolVar(&f.verbose, "verbose", false, "report the wait, the command and conflicts")
 	flags.BoolVarP(&f.noFork, "no-fork", "F", false, "")

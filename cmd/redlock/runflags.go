@@ -15,21 +15,40 @@ const runHelp = `Run acquires the lock NAME, renews it while COMMAND runs, and r
 If the lock cannot be renewed, COMMAND and its descendants are terminated.
 The options of flock(1) are accepted, except for -u.
 
-The exit status is that of COMMAND, or:
-  1    the lock is held (see -E)    75   the lock was lost, or see below
-  64   invalid usage                78   invalid configuration
-  69   no quorum                    126  COMMAND is not executable
-  71   operating system error       127  COMMAND was not found
-Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1).
+The exit status is that of COMMAND, even if the release then fails, or:
+  1      the lock is held, or a run in progress blocks a scheduled one (see -E)
+  64     invalid usage, or no nodes were given
+  69     no quorum
+  71     operating system error, such as a failed fork
+  75     COMMAND was terminated because the lock was lost or could not be
+         renewed; see also --at-least-once below
+  78     invalid configuration, NAME or TTL, or so many nodes reject the
+         credentials or are replicas that no majority is left
+  126    COMMAND is not executable
+  127    COMMAND was not found
+  128+n  signal n ended COMMAND or the wait
+Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1). If the
+nodes become replicas while a run without a schedule is waiting, and its -w then
+runs out, 69 replaces 78. The value of -E is decimal, even with a leading 0.
+
 A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
+With --once, a skipped or blocked run exits with 0, or as -E says.
+With --every and --at together, the run is for the period that has that time.
 With --every, --at or --id, COMMAND gets REDLOCK_RUN: the key, or else the time
 of --at or the start of the period, in RFC 3339 and UTC.
+
+Without --ttl or the file's ttl, a period under 40s shortens the TTL to a
+quarter of that period. Keep the TTL below half the time between two runs, or
+the lock of a crashed run can block the next one.
 
 Without -w or -n, a run with --every, --at or --id waits for an earlier run,
 normally for 15s. While there is no quorum, as in a failover, it waits for a
 minute; with --every alone, that longer wait ends with the period. It does not
 apply to a period under a minute. With a restart guard of over 40s, pass a -w
 that is 20s longer than the guard.
+
+--at-least-once needs --every, --at or --id. With it, a blocked trigger is
+silent, but exits with 1.
 
 With --at-least-once, a run does not count if a background process must be
 terminated after --grace, as in a script that ends in "upload &" or
@@ -50,11 +69,11 @@ under "su -", or if the machine stalls for 150 ms meanwhile. A program behind a
 launcher that forwards signals, such as "npm start" or make, can get it twice
 too, so start the program itself.
 
---verbose reports conflicts and skipped runs, and prints the waiting time and
-COMMAND on standard output. With "NAME -- COMMAND" or a schedule, it reports a
-refused first attempt on standard error, with the holder if that is known. With
-several nodes, it warns the first time that a node is down, and the first time
-that it rejects a command.`
+--verbose reports conflicts and skipped runs, which otherwise appear only on a
+terminal. It prints the waiting time and COMMAND on standard output. With
+"NAME -- COMMAND" or a schedule, it reports a refused first attempt on standard
+error, with the holder if that is known. With several nodes, it warns the first
+time that a node is down, and the first time that it rejects a command.`
 
 const defaultGrace = 30 * time.Second
 
@@ -100,7 +119,7 @@ func newRunCommand(source *configSource) *cobra.Command {
 	flags := cmd.Flags()
 	f.flock.register(flags)
 	flags.BoolVarP(&f.nonblock, "nonblock", "n", false, "fail rather than wait if the lock is held")
-	flags.VarP(&f.wait, "wait", "w", "fail after waiting this long, in seconds or with a unit")
+	flags.VarP(&f.wait, "wait", "w", "wait this long for the holder or for the nodes, in seconds or with a unit")
 	flags.VarP((*exitCode)(&f.conflictStatus), "conflict-exit-code", "E", "exit `status` if the lock is held")
 	flags.Var(&f.ttl, "ttl", "how long the lock outlives a crash (default 10s, or the file's ttl)")
 	f.schedule.register(flags)
