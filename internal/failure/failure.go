@@ -1,5 +1,6 @@
 // Package failure decides what the error of a call means to those that repeat calls: the recipes and the
-// command. It uses only the public API of package redlock.
+// command. An error can mean contention, an outage, a failover or a wrong setting. The package uses only the
+// public API of package redlock.
 package failure
 
 import (
