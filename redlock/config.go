@@ -73,7 +73,8 @@ type Config struct {
 	// and another 2ms are subtracted from the validity. The default is 0.01.
 	DriftFactor float64
 
-	// Margin is subtracted from the validity so that in-flight work can finish. The default is 0.
+	// Margin is subtracted from the validity so that in-flight work can finish. It applies to all locks of
+	// the manager. The default is 0.
 	//
 	// A margin shortens the outage that a lock survives, so add twice the margin to the TTL, and to each
 	// [WithTTL]. If the result exceeds a RestartGuard, first follow "Raising the guard" in docs/operations.md.
