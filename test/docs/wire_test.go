@@ -2,6 +2,7 @@ package docs_test
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 // wireGolden records everything that the library sends to a node.
 const wireGolden = "redlock/testdata/wire.golden"
 
-// The guide shows only commands that the library sends, and explains all of them.
+// The manual shows only commands that the library sends, and has each of them in an ACL or in its table of commands.
 func TestWire_Commands(t *testing.T) {
 	t.Parallel()
 	commands, _, _ := strings.Cut(readFile(t, wireGolden), "\n# the script ")
@@ -22,13 +23,25 @@ func TestWire_Commands(t *testing.T) {
 			}
 		}
 	}
-	var explained strings.Builder
-	for _, row := range pages.Rows(t, root, "Command", "Purpose") {
-		explained.WriteString(row[0])
-	}
+	explained := documentedCommands(t)
 	for _, match := range regexp.MustCompile(`(?m)^([A-Z]+) `).FindAllStringSubmatch(commands, -1) {
-		if !strings.Contains(explained.String(), "`"+match[1]) {
-			t.Errorf("docs/wire.md does not explain the command %s", match[1])
+		if !slices.Contains(explained, strings.ToLower(match[1])) {
+			t.Errorf("neither docs/wire.md nor a documented ACL has the command %s", match[1])
 		}
 	}
+}
+
+// documentedCommands returns the commands that the documented users may send, and those that docs/wire.md explains.
+// They are in lower case, and have no subcommand.
+func documentedCommands(t *testing.T) []string {
+	t.Helper()
+	commands := []string{"auth"} // it needs no permission
+	rules := additionalACL(t, "") + readFile(t, deployDir+"sentinel/sentinel.conf")
+	for _, match := range regexp.MustCompile(`\s\+([a-z]+)`).FindAllStringSubmatch(rules, -1) {
+		commands = append(commands, match[1])
+	}
+	for _, row := range pages.Rows(t, root, "Command", "Purpose") {
+		commands = append(commands, strings.ToLower(pages.Spans(row[0])[0]))
+	}
+	return commands
 }
