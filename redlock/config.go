@@ -24,8 +24,8 @@ const (
 
 // Config configures a [Manager]. A zero field means its default.
 //
-// Each duration needs its unit, as in 30*time.Second. [New] rejects a TTL below 100µs. If another positive
-// duration is so short, but is otherwise valid, New logs a warning; see [WithLogger].
+// Each duration needs its unit, as in 30*time.Second, because a bare number means nanoseconds. [New] rejects a TTL
+// below 100µs. If another positive duration is so short, but is otherwise valid, New logs a warning; see [WithLogger].
 // The arguments of [WithWait] and [Lock.ExtendBy] are not checked for a unit.
 //
 // A Config can be decoded from JSON or YAML, with the field names in snake case (node_timeout) and
