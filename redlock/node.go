@@ -55,9 +55,15 @@ type Node struct {
 	// TLS, if enabled, is layered on top. Nodes need distinct addresses even if
 	// their Dialers differ. Defaults to a [net.Dialer].
 	//
+	// # Deadlines
+	//
 	// Its connections must obey deadlines. If their deadline methods do nothing, the
-	// node may never recover from a stall. The connections of an SSH client refuse
-	// deadlines, so relay each one through a [net.Pipe], which obeys them:
+	// node may never recover from a stall.
+	//
+	// # SSH tunnels
+	//
+	// The connections of an SSH client refuse deadlines, so relay each one through a
+	// [net.Pipe], which obeys them:
 	//
 	//	near, far := net.Pipe()
 	//	go func() { io.Copy(conn, far); conn.Close() }()
@@ -67,6 +73,8 @@ type Node struct {
 	// An SSH client does not reconnect. Replace it when its Wait method returns, or
 	// when a keepalive gets no reply within a few seconds. Do not close the SSH client
 	// when a dial fails, or one node that is down cuts off the others.
+	//
+	// # Errors
 	//
 	// Its errors appear in errors and logs. A network error is shortened to its
 	// cause, so a tunnel that is down can look like a server that is down.
@@ -159,15 +167,18 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // embeds one. [New] returns a [*ConfigError] for a Ring, a MultiDBClient or an
 // AutoPipeliner.
 //
-// Commands are sent in pipelines, and no connection is reserved. A hook that
-// rewrites keys must be the same in every process, and must rewrite all keys of
-// both EVAL and EVALSHA. With any cluster client, including one for Sentinel from
-// NewFailoverClusterClient, use [Config.KeyPrefix] instead of such a hook. Hooks do
-// not receive the caller's context, and must not repeat commands.
+// Commands are sent in pipelines, and no connection is reserved. Hooks do not receive the caller's context, and must
+// not repeat commands.
 //
 // The pool reconnects without notice, so the Manager sends INFO to detect a restart or a
 // failover: with every pipeline that acquires, and as two commands once a second while a
 // lock is held. On a cluster, those are one EVAL for each master. Hooks and a Limiter see them.
+//
+// # Rewritten and moved keys
+//
+// A hook that rewrites keys must be the same in every process, and must rewrite all keys of both EVAL and EVALSHA, or
+// there can be two holders. With any cluster client, including one for Sentinel from NewFailoverClusterClient, use
+// [Config.KeyPrefix] instead of such a hook.
 //
 // In EVAL and EVALSHA, the number of keys is a string. A hook that expects an int
 // panics, or leaves those keys as they are. Stop all processes before you correct
@@ -176,25 +187,18 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // [Manager.List], [Manager.ListAll] and [Manager.ForceUnlockAll] miss the locks
 // whose keys a hook has rewritten, and return no error.
 //
-// A wrapper that hides its client in a field can lock too, but the Manager cannot
-// make a failover client behind it check its master. On a cluster, such a wrapper
-// supports neither [Node.Replicas] nor [Manager.ForceUnlockAll], and has no grace period.
-//
 // A ClusterSlots function must be safe for concurrent use. A client that uses one
 // to shard keys over standalone servers is safe only while no slot moves without
 // its keys. With several servers, it has no grace period. In a quorum, it loses its vote in most extensions. With
 // Replicas, it is refused.
 //
-// Calls wait while the pool is full. With a PipelinePoolSize of -1, renewals share the pool with your own
-// commands, so blocking commands such as BLPOP must leave a connection free.
+// # Missing the grace period
 //
-// Calls also wait while the client's Limiter refuses them. If a hook reads the arguments of commands, as
-// redisotel does, the call can fail with the Limiter's error instead.
+// A holder that misses the grace period of a new server can overlap with the next holder.
 //
-// A circuit breaker should not count error replies, which implement [redis.Error], as failures, or it can stay
-// open on a healthy server. For example, a server that has restarted replies NOSCRIPT until it has the scripts
-// again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
-// In a hook of a cluster client, an open breaker also blocks the checks, so a holder can miss the grace period.
+// A wrapper that hides its client in a field can lock too, but the Manager cannot
+// make a failover client behind it check its master. On a cluster, such a wrapper
+// supports neither [Node.Replicas] nor [Manager.ForceUnlockAll], and has no grace period.
 //
 // A cluster client can wait 25s for the slot map of an unresponsive member. If a shard is down meanwhile, the Manager
 // uses a stand-in client with the same options, until yours has ended that reload. Wrappers, and hooks that you have
@@ -206,6 +210,22 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // connects only through a DialHook, or if all masters and seeds are silent. In all these cases, a holder can miss the
 // grace period of the next master. Your client waits for its ReadTimeout, which is 5s by default, and forever with -1.
 // With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that in the TTL, or use a URI.
+//
+// In a hook of a cluster client, an open circuit breaker blocks the checks, so a holder can miss the grace period.
+//
+// # Pools, limiters and circuit breakers
+//
+// Calls wait while the pool is full. With a PipelinePoolSize of -1, renewals share the pool with your own
+// commands, so blocking commands such as BLPOP must leave a connection free.
+//
+// Calls also wait while the client's Limiter refuses them. If a hook reads the arguments of commands, as
+// redisotel does, the call can fail with the Limiter's error instead.
+//
+// A circuit breaker should not count error replies, which implement [redis.Error], as failures, or it can stay
+// open on a healthy server. For example, a server that has restarted replies NOSCRIPT until it has the scripts
+// again, and an ACL user without channels gets NOPERM or a similar error while callers wait for a lock.
+//
+// # Connections
 //
 // The Manager also calls the NewClient function of a cluster client's options, for clients that it later closes. That
 // function must be safe for concurrent use, and return a new client each time.
