@@ -2,7 +2,7 @@
 # Each patch here removes a safety rule from the library or breaks a public
 # operation. This applies them one by one to a scratch copy, and runs the test that
 # the patch names: it must fail. A test that stays green proves nothing.
-# README.md describes the header of a patch.
+# README.md has the rules, and describes the header of a patch.
 #
 # Arguments, if any, are the patches to run. Works with bash 3.2.
 set -euo pipefail

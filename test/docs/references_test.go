@@ -125,7 +125,11 @@ func TestReferences_Messages(t *testing.T) {
 func TestReferences_Files(t *testing.T) {
 	t.Parallel()
 	found := 0
-	text := readFile(t, "CONTRIBUTING.md") + readFile(t, "docs/architecture.md")
+	var text string
+	guides := []string{"CONTRIBUTING.md", "docs/architecture.md", "test/README.md", "test/controls/README.md"}
+	for _, guide := range guides {
+		text += readFile(t, guide)
+	}
 	for _, name := range pages.Spans(strings.ReplaceAll(text, "```", "")) {
 		if path.Ext(name) != ".go" {
 			continue
