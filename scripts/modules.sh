@@ -90,7 +90,7 @@ check_rank() {
 	for tag in $(root_tags); do
 		[ "$tag" != "$base" ] || break
 		git merge-base --is-ancestor "$commit" "refs/tags/$tag" ||
-			fail "the tag $tag outranks the required $version but lacks its code; see \"A stray tag\" in CONTRIBUTING.md"
+			fail "the tag $tag outranks the required $version but lacks its code; see \"A stray tag\" in scripts/release.sh"
 	done
 }
 

@@ -6,6 +6,24 @@
 # The root module is tagged first, so that the modules in DIR can require that tag: unlike
 # an untagged commit, it outranks every older tag. Then the nested modules in PUBLISHED are tagged.
 # Works with bash 3.2.
+#
+# A release
+#
+#  1. On main, check that `make test-all lint cross controls bench-check` passes. The published speedups depend on the
+#     machine. If only their check fails, measure them again with `make bench`.
+#  2. Run `make release VERSION=vX.Y.Z`. Before the first tag, remove the sentences of README.md, CHANGELOG.md and
+#     SECURITY.md that say that there is none.
+#  3. Review its two commits, and run the `git push --atomic` command that it prints.
+#  4. Set Previous in test/internal/versions/versions.go to the release, so that the rollout tests use it.
+#
+# Create version tags in no other way. Never move or delete a pushed tag, or rewrite main, because the module proxy
+# keeps what it has served.
+#
+# A stray tag
+#
+# The go command selects the highest version, so a tag on an old commit can outrank the pins and break the nested
+# modules. `make lint` fails for such a tag. If it has not been pushed, delete it and run `make pin`. Otherwise release
+# a higher version; a retract directive does not help.
 set -euo pipefail
 unset CDPATH
 cd "$(dirname "$0")/.."

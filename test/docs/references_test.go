@@ -100,7 +100,8 @@ func TestReferences_Links(t *testing.T) {
 // Every page that a message or a comment names exists, and has the section that is quoted before it.
 func TestReferences_Messages(t *testing.T) {
 	t.Parallel()
-	mention := regexp.MustCompile(`(?:"([A-Z][\w ]+)\\?" (?:in|of) )?\b(docs/\w+\.md|CONTRIBUTING\.md)`)
+	mention := regexp.MustCompile(
+		`(?:"([A-Z][\w ]+)\\?" (?:in|of) )?\b(docs/\w+\.md|CONTRIBUTING\.md|scripts/release\.sh)`)
 	sections := 0
 	for _, file := range glob(t, "Makefile", "scripts/*.sh", "*/*.go", "*/*/*.go", "*/*/*/*.go", "cmd/*/*/*/*.go") {
 		if strings.HasPrefix(file, "internal/testing/pages/") { // its test has pages of its own
