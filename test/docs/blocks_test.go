@@ -147,7 +147,7 @@ func TestBlocks_Languages(t *testing.T) {
 	checked := []string{"acl", "go", "redis", "wire", "yaml", pages.Indented}
 	checkedOnPage := map[string][]string{ // by TestInstall in test/release, and by TestService_Session
 		"README.md":     {"sh"},
-		"docs/guide.md": {"sh", "console"},
+		"docs/guide.md": {"console"},
 	}
 	for _, page := range pages.Read(t, root) {
 		known := slices.Concat(checked, checkedOnPage[page.Name])

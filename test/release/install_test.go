@@ -37,7 +37,7 @@ func TestInstall(t *testing.T) {
 			install(repo, dir)
 		}
 		followREADME(repo)
-		followGuide(repo)
+		copyExample(repo)
 		useCheckout(repo)
 	})
 

@@ -22,8 +22,8 @@ func followREADME(repo shell) {
 	require.Equal(t, "the output", runCommandsOf(project, "README.md"), "holding invoice:42")
 }
 
-// followGuide copies the example service's Go files to an empty directory, and tests them with the guide's commands.
-func followGuide(repo shell) {
+// copyExample copies the example service's Go files to an empty directory, and tests them with its README's commands.
+func copyExample(repo shell) {
 	t := repo.t
 	t.Helper()
 	project := repo.in(t.TempDir())
@@ -31,7 +31,7 @@ func followGuide(repo shell) {
 	for _, name := range []string{"go.mod", "go.sum"} {
 		require.NoError(t, os.Remove(filepath.Join(project.dir, name)))
 	}
-	if out := runCommandsOf(project, "docs/guide.md"); !strings.Contains(out, "PASS\n") {
+	if out := runCommandsOf(project, "examples/service/README.md"); !strings.Contains(out, "PASS\n") {
 		t.Errorf("the output is %q, want tests that pass", out)
 	}
 }
@@ -62,8 +62,8 @@ func useCheckout(repo shell) {
 func runCommandsOf(project shell, page string) string {
 	project.t.Helper()
 	var script strings.Builder
-	for _, block := range pages.Blocks(project.t, root, "sh") {
-		if block.Page == page {
+	for _, block := range pages.ReadFile(project.t, root, page).Blocks() {
+		if block.Language == "sh" {
 			script.WriteString(block.Text + "\n")
 		}
 	}

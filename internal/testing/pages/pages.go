@@ -25,19 +25,21 @@ func Read(t testing.TB, root string) []Page {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []Page
-	for _, name := range append([]string{filepath.Join(root, "README.md")}, names...) {
-		text, err := os.ReadFile(name) //nolint:gosec // a page of this repository
-		if err != nil {
-			t.Fatal(err)
-		}
-		relative, err := filepath.Rel(root, name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, Page{Name: filepath.ToSlash(relative), Text: string(text)})
+	all := []Page{ReadFile(t, root, "README.md")}
+	for _, name := range names {
+		all = append(all, ReadFile(t, root, "docs/"+filepath.Base(name)))
 	}
 	return all
+}
+
+// ReadFile returns any page of the repository at root, given its path from there.
+func ReadFile(t testing.TB, root, name string) Page {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(root, name)) //nolint:gosec // a page of this repository
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Page{Name: name, Text: string(text)}
 }
 
 // Block is a block of code.
