@@ -226,13 +226,13 @@ fuzz-once: FUZZTIME = 1x
 fuzz-once: FUZZ_FLAG = -args -test.fuzzcachedir $(BIN)/fuzz -test.fuzz
 fuzz-once: fuzz ## Start the fuzzer on each target, for one input
 
-bench: ## Measure beside other libraries, and write docs/benchmarks.md
+bench: ## Measure beside other libraries, and write docs/benchmarks.md and test/bench/README.md
 	cd test && $(GO) test -run '^$$' -bench Report -benchtime 1x -timeout 120m ./bench/report
 
 bench-throughput: ## Compare the libraries on one server and on five, and write that section
 	cd test && $(GO) test -run '^$$' -bench Throughput -benchtime 1x -timeout 30m ./bench/report
 
-bench-matrix: ## Compare the libraries on distant servers, and write that section of docs/benchmarks.md
+bench-matrix: ## Compare the libraries on distant servers, and write that section
 	cd test && $(GO) test -v -run '^$$' -bench Matrix -benchtime 1x ./bench/report
 
 bench-contention: ## Measure arriving requests and loops on one lock or semaphore, and write those sections

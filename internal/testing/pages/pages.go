@@ -165,7 +165,18 @@ func (p Page) Tables() []Table {
 // heads. Without any the test fails, as that of Blocks.
 func Rows(t testing.TB, root string, heads ...string) [][]string {
 	t.Helper()
-	for _, page := range Read(t, root) {
+	return rowsOf(t, Read(t, root), heads)
+}
+
+// Rows is like the function [Rows] for this page alone.
+func (p Page) Rows(t testing.TB, heads ...string) [][]string {
+	t.Helper()
+	return rowsOf(t, []Page{p}, heads)
+}
+
+func rowsOf(t testing.TB, all []Page, heads []string) [][]string {
+	t.Helper()
+	for _, page := range all {
 		for _, table := range page.Tables() {
 			if len(table.Head) >= len(heads) && slices.Equal(table.Head[:len(heads)], heads) && len(table.Rows) > 0 {
 				return table.Rows

@@ -84,7 +84,7 @@ func contentionSection(b *testing.B) string {
 		}
 	}
 	semaphores := semaphoreRows(b)
-	if err := os.WriteFile(filepath.Join(root, "docs/contention.svg"), []byte(plotContention(all)), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(root, contentionFile), []byte(plotContention(all)), 0o644); err != nil {
 		b.Fatal(err)
 	}
 	return render(b, contentionTemplate, map[string]any{

@@ -15,16 +15,16 @@ import (
 	"github.com/redlock-go/redlock/test/bench"
 )
 
-// chartFile is the chart of the README and of the benchmarks. It is drawn from the tables of the page.
+// chartFile is the chart of the README and of the benchmarks. It is drawn from the tables of both pages.
 const chartFile = "docs/benchmarks.svg"
 
-// The README's chart shows the figures that the benchmarks page has.
+// The README's chart shows the figures that the pages of benchmarks have.
 func TestChart_Current(t *testing.T) {
 	t.Parallel()
 	saved, err := os.ReadFile(filepath.Join(root, chartFile))
 	require.NoError(t, err)
 	if want := chart(t); string(saved) != want {
-		t.Errorf("%s differs from the tables of %s, want:\n%s", chartFile, pageFile, want)
+		t.Errorf("%s differs from the tables of %s and %s, want:\n%s", chartFile, pageFile, detailsFile, want)
 	}
 }
 
@@ -37,14 +37,15 @@ type barGroup struct {
 	figures     []bench.Figure
 }
 
-// headlineFigures reads the chart's figures from the page. It returns the panels by row.
+// headlineFigures reads the chart's figures from the pages. It returns the panels by row.
 func headlineFigures(tb testing.TB) [][2]barGroup {
 	tb.Helper()
 	uncontended := func(title string, nodes, callers int) barGroup {
 		return barGroup{title, "lock/unlock cycles per second", bench.PublishedThroughput(tb, root, nodes, callers)}
 	}
 	const medianWait, p99Wait = 0, 1 // in a cell
-	arrivals := pages.Rows(tb, root, "Servers", "Library", loadTitle(loads[0]))
+	details := pages.ReadFile(tb, root, detailsFile)
+	arrivals := details.Rows(tb, "Servers", "Library", loadTitle(loads[0]))
 	waits := func(servers string, nodes int, statistic string, index int) barGroup {
 		return barGroup{
 			fmt.Sprintf("%s, requests that arrive at random for one lock", servers),
@@ -55,7 +56,7 @@ func headlineFigures(tb testing.TB) [][2]barGroup {
 	loop := barGroup{
 		fmt.Sprintf("One server, %d contenders that retake one lock without a pause", fewContenders),
 		"locks per second; polling libraries retry after 50 to 250ms",
-		bench.Figures(tb, pages.Rows(tb, root, "Servers", "Library", "Locks per second"), "1", 2, 0),
+		bench.Figures(tb, details.Rows(tb, "Servers", "Library", "Locks per second"), "1", 2, 0),
 	}
 	return [][2]barGroup{
 		{

@@ -52,7 +52,8 @@ func TestREADME_LoneCaller(t *testing.T) {
 	}
 
 	const laterCalls = 1 // the index of that figure in a cell
-	distant := pages.Rows(t, root, "Servers", "redlock by URI", "redlock through a client", "redsync", "bsm/redislock")
+	details := pages.ReadFile(t, root, detailsFile)
+	distant := details.Rows(t, "Servers", "redlock by URI", "redlock through a client", "redsync", "bsm/redislock")
 	for _, setUp := range []string{"1, TCP", "5, TLS"} {
 		latency := func(column int) float64 { return bench.Figures(t, distant, setUp, column, laterCalls)[0].Value }
 		require.Between(t, setUp+": the loss to redsync in ms", max(latency(1), latency(2))-latency(3), -1, 1)

@@ -1,9 +1,8 @@
-// Package report measures the library beside others, and writes docs/benchmarks.md with
-// its plot. `make bench` runs it.
+// Package report measures the library beside others, and writes docs/benchmarks.md and
+// test/bench/README.md with their plots. `make bench` runs it.
 package report
 
 import (
-	_ "embed"
 	"fmt"
 	"os"
 	"runtime"
@@ -24,9 +23,6 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-//go:embed page.tmpl
-var page string
-
 // BenchmarkReport writes all figures. It runs once, whatever -benchtime says. Each part
 // is a benchmark of its own, so that its servers and locks are gone before the next.
 func BenchmarkReport(b *testing.B) {
@@ -44,16 +40,16 @@ func BenchmarkReport(b *testing.B) {
 	b.Run("deployments", func(b *testing.B) { deployments = deploymentsSection(b) })
 	b.Run("recipes", func(b *testing.B) { recipes = recipesSection(b) })
 	b.Run("renewal", func(b *testing.B) { renewal = renewalSection(b) })
-	text := render(b, page, map[string]any{
+	texts := renderPages(b, map[string]any{
 		"Throughput": throughput, "Stressed": stressed, "HandOffs": handOffs, "Renewal": renewal, "Matrix": distant,
 		"Deployments": deployments, "Recipes": recipes, "Arrivals": arrivals, "Contention": contention, "Shared": shared,
 		"Machine": fmt.Sprintf("%d cores of %s, with %s and %s", runtime.NumCPU(), processor(), runtime.Version(), server),
 	})
 	if b.Failed() {
-		fmt.Print(text)
-		b.Fatal("the page is not written")
+		fmt.Print(texts[pageFile], texts[detailsFile])
+		b.Fatal("the pages are not written")
 	}
-	writePage(b, text)
+	writePages(b, texts)
 }
 
 // processor is the machine's, as Linux names it.
