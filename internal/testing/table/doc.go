@@ -3,7 +3,7 @@
 // Regressions appear where a feature meets a deployment and an event that nobody has tried together.
 // A cell of the table is one such combination. It runs in fake time, through the public API and with
 // default settings, and all cells are checked by the same rules. Fencing tokens, caller-chosen tokens and the
-// restart guard need rules of their own, which the simulations of package redlock have.
+// restart guard need rules of their own, which package simulation has.
 //
 //	workloads_test.go    what the callers do, and in how many processes
 //	deployments_test.go  the servers, how the managers reach them, and the ACL
