@@ -427,22 +427,27 @@ func TestMarks_ReleasedOnCluster(t *testing.T) {
 	})
 }
 
-// A manager also removes a released mark that another has written back before it exited.
+// A manager also removes a released mark that another has written back before it exited, whether it finds the record at
+// once or later.
 func TestMarks_WrittenByOther(t *testing.T) {
 	t.Parallel()
-	rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
-		const key = "job" + rig.MarkSuffix
-		requireRun(t, r.Manager, "job", true)
-		node, token := r.Nodes[0], r.Nodes[0].Get(key)
-		require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), key))
-		node.OnCommand(onCleared(clearedFaults["refused"]))
-		node.Set(key, token, time.Hour)
-		node.Start()
-		meetServer(t, r.Manager, "a")
-		node.OnCommand(nil)
-		faketime.Advance(2 * time.Second)
-		requireRun(t, r.Manager, "job", true)
-	})
+	for name, fault := range map[string]fakeredis.Action{"at once": {}, "later": clearedFaults["refused"]} {
+		t.Run(name, func(t *testing.T) {
+			rig.OnBothTransports(t, 1, func(t *testing.T, r *rig.Rig) {
+				const key = "job" + rig.MarkSuffix
+				requireRun(t, r.Manager, "job", true)
+				node, token := r.Nodes[0], r.Nodes[0].Get(key)
+				require.NoError(t, r.NewManager(r.Config).ForceUnlock(t.Context(), key))
+				node.OnCommand(onCleared(fault))
+				node.Set(key, token, time.Hour)
+				node.Start()
+				meetServer(t, r.Manager, "a")
+				node.OnCommand(nil)
+				faketime.Advance(2 * time.Second)
+				requireRun(t, r.Manager, "job", true)
+			})
+		})
+	}
 }
 
 // A mark that nobody has released survives an empty restart beside a node that does not answer.
