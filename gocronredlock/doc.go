@@ -9,22 +9,6 @@
 // Unlike a [redlock.Manager], the adapter goes on using a job's context after a call has returned, to learn
 // when the job is removed or stopped.
 //
-// # Setup
-//
-// Give every job a unique name with [gocron.WithName]. To use a Locker:
-//
-//  1. Create one for each scheduler with [NewLocker], and pass it to [gocron.WithDistributedLocker].
-//  2. In a long job, work under [Locker.Context].
-//  3. Log the errors that gocron passes to its [gocron.AfterLockError] listener for each skipped trigger, except for
-//     [redlock.ErrTaken], which is normal.
-//
-// To use an Elector:
-//
-//  1. Create one for each scheduler with [NewElector], and set [Elector.OnError] to log its errors.
-//  2. Pass [Elector.Option] to [gocron.NewScheduler].
-//  3. In a long job, work under [Elector.Context].
-//  4. Stop with [Elector.Shutdown].
-//
 // # Overlapping runs
 //
 // A job can run twice at the same time in these cases:
@@ -36,11 +20,28 @@
 //   - An Elector relies on gocron's singleton mode. Runs can overlap if StopJobs times out, or if a running
 //     job is updated, or removed and added again. A Locker prevents both.
 //
+// # Setup
+//
+// Give every job a unique name with [gocron.WithName]. To use a Locker:
+//
+//  1. Create one for each scheduler with [NewLocker], and pass it to [gocron.WithDistributedLocker].
+//  2. In a long job, work under [Locker.Context].
+//  3. Log the errors that gocron passes to its [gocron.AfterLockError] listener for each skipped trigger, except for
+//     [redlock.ErrTaken], which is normal.
+//
+// To use an Elector, give every instance the same jobs, and then:
+//
+//  1. Create one for each scheduler with [NewElector], and set [Elector.OnError] to log its errors.
+//  2. Pass [Elector.Option] to [gocron.NewScheduler].
+//  3. In a long job, work under [Elector.Context].
+//  4. Stop with [Elector.Shutdown].
+//
 // # Shutting down
 //
 // gocron cancels the context of a task that is running at the shutdown, and that run is not repeated. To let it
 // finish, pass [context.WithoutCancel] of that context to the adapter's Context method, and make
-// [gocron.WithStopTimeout] long enough for it. If the shutdown times out, exit without closing the manager.
+// [gocron.WithStopTimeout] long enough for it. If the shutdown times out, exit without closing the manager,
+// because Close would release the locks of jobs that are still running.
 //
 // # A change of owner
 //

@@ -196,7 +196,7 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 //
 // A holder that misses the grace period of a new server can overlap with the next holder.
 //
-// A wrapper that hides its client in a field can lock too, but the Manager cannot
+// A wrapper that hides its client in a field can lock, but the Manager cannot
 // make a failover client behind it check its master. On a cluster, such a wrapper
 // supports neither [Node.Replicas] nor [Manager.ForceUnlockAll], and has no grace period.
 //
@@ -211,7 +211,7 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // grace period of the next master. Your client waits for its ReadTimeout, which is 5s by default, and forever with -1.
 // With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that in the TTL, or use a URI.
 //
-// In a hook of a cluster client, an open circuit breaker blocks the checks, so a holder can miss the grace period.
+// An open circuit breaker in a cluster client's hook blocks the checks, so a holder can miss the grace period.
 //
 // # Pools, limiters and circuit breakers
 //

@@ -33,7 +33,7 @@ runs out, 69 replaces 78. The value of -E is decimal, even with a leading 0.
 
 A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
 With --once, a skipped or blocked run exits with 0, or as -E says.
-With --every and --at together, the run is for the period that has that time.
+With --every and --at together, the run is for the period that contains that time.
 With --every, --at or --id, COMMAND gets REDLOCK_RUN: the key, or else the time
 of --at or the start of the period, in RFC 3339 and UTC.
 
