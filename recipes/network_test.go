@@ -17,12 +17,15 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/faketime"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
 const roundTrip = 2 * time.Millisecond
 
 var errJob = errors.New("job failed")
+
+func TestMain(m *testing.M) { rig.Main(m) }
 
 // A network is three in-memory nodes in fake time.
 type network struct {
