@@ -256,7 +256,8 @@ func TestSchedule_RunID(t *testing.T) {
 		"--id a outer -- redlock run":        "a",
 		"--id b outer -- redlock run --id c": "c",
 	} {
-		require.Equal(t, "the output of "+flags, b.run("redlock run "+flags+" job -- sh -c 'echo $REDLOCK_RUN'", 0), want+"\n")
+		got := b.run("redlock run "+flags+" job -- sh -c 'echo $REDLOCK_RUN'", 0)
+		require.Equal(t, "the output of "+flags, got, want+"\n")
 	}
 	b.run("redlock run --every 1m job -- sh -c 'echo $REDLOCK_RUN'", 0, ":00Z")
 }

@@ -43,7 +43,8 @@ func TestStatus_Runs(t *testing.T) {
 				require.Equal(t, "the output", b.run("redlock run "+flags+" job -- sh -c 'exit 3'", 3), "")
 				b.awaitStatus(fmt.Sprint(i+1, " in a row"))
 			}
-			b.run("env TZ=UTC redlock status job", 0, "failed", ":00:00Z by ", "first by ", owner+"ended", " UTC (", " ago) after ")
+			b.run("env TZ=UTC redlock status job", 0,
+				"failed", ":00:00Z by ", "first by ", owner+"ended", " UTC (", " ago) after ")
 		})
 	}
 }
