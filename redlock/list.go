@@ -125,7 +125,7 @@ func (m *Manager) list(ctx context.Context, l *lister) (Listing, error) {
 	defer m.calls.Leave()
 	var check validator
 	check.that(len(l.prefix) <= maxResource, "prefix", "expected %d bytes at most, got %d", maxResource, len(l.prefix))
-	check.add(checkNotReserved("prefix", m.cfg.KeyPrefix+l.prefix))
+	check.add(checkNotReserved("prefix", l.search.Prefix))
 	if err := cmp.Or(check.err, ctx.Err()); err != nil {
 		return Listing{}, m.wrapError(ctx, op, l.prefix, err)
 	}
@@ -199,7 +199,7 @@ func (l *lister) describeAll(ctx context.Context, queued map[string]bool) (listi
 			break
 		}
 		resource := l.m.cfg.resource(key)
-		if _, err := l.m.cfg.key(resource); err != nil || !strings.HasPrefix(key, l.m.cfg.KeyPrefix+l.prefix) {
+		if _, err := l.m.cfg.key(resource); err != nil || !strings.HasPrefix(key, l.search.Prefix) {
 			continue
 		}
 		reads.Go(func() error {
