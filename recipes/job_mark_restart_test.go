@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -221,11 +220,7 @@ func TestMark_OnceGivesUp(t *testing.T) {
 
 // Without INFO there is no grace period, but a trigger still does not overtake the mark that its manager writes back.
 func TestMark_RestartWithoutInfo(t *testing.T) {
-	all := maps.Clone(triggers)
-	all["AtLeastOnce"] = func(ctx context.Context, m, _ *redlock.Manager, fn job) (bool, error) {
-		return repeatable(m).Run(ctx, fn)
-	}
-	for name, run := range all {
+	for name, run := range allTriggers() {
 		t.Run(name, func(t *testing.T) {
 			onBothTransports(t, func(t *testing.T, n *network) {
 				n.each(func(node *fakeredis.Node) { node.Deny("info") })

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,15 @@ var triggers = map[string]trigger{
 	"Once": func(ctx context.Context, m, marks *redlock.Manager, fn job) (bool, error) {
 		return recipes.Once{Manager: m, MarkManager: marks, Name: "job", Period: day}.Do(ctx, fn)
 	},
+}
+
+// allTriggers adds a job with AtLeastOnce, which has no mark while it runs.
+func allTriggers() map[string]trigger {
+	all := maps.Clone(triggers)
+	all["AtLeastOnce"] = func(ctx context.Context, m, _ *redlock.Manager, fn job) (bool, error) {
+		return repeatable(m).Run(ctx, fn)
+	}
+	return all
 }
 
 func notStarted(context.Context, *redlock.Lock) error { return recipes.ErrNotStarted }
