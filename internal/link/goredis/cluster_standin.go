@@ -23,13 +23,31 @@ func (t *Transport) allowsStandInLocked() bool {
 	return t.given.cluster.Options().ClusterSlots == nil && t.keyReturned && !t.keyRewritten
 }
 
-// noteKeyLocked records whether the key of a check has reached its master unchanged.
+// noteKeyLocked records whether the key of a check has reached its master unchanged. A hook that rewrites only some
+// keys can show that in a reply which arrives after a stand-in has taken over, and so ends its service.
 func (t *Transport) noteKeyLocked(check *pipelinedCommand) {
-	if received, found := check.result.Reply.CheckedKey(); found {
-		sent := check.args[len(check.args)-1] // a heartbeat is queued under another key
-		t.keyReturned = true
-		t.keyRewritten = t.keyRewritten || received != sent
+	received, found := check.result.Reply.CheckedKey()
+	if !found || t.ownsClient() {
+		return
 	}
+	t.keyReturned = true
+	if sent := check.args[len(check.args)-1]; received != sent { // a heartbeat is queued under another key
+		t.keyRewritten = true
+		if t.route.Load() != t.given {
+			t.switchTo(t.given)
+		}
+	}
+}
+
+// trySwitchTo switches to the new client r, unless that is a stand-in and a key has come back changed meanwhile.
+func (t *Transport) trySwitchTo(r *route) (switched bool) {
+	t.mu.Lock()
+	defer t.mu.UnlockAndRun()
+	if !t.ownsClient() && !t.allowsStandInLocked() {
+		return false
+	}
+	t.switchTo(r)
+	return true
 }
 
 // newStandIn returns a client that connects as the user's does, but only on demand and only to masters.

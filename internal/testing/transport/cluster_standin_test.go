@@ -2,7 +2,9 @@ package transport_test
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -242,6 +244,54 @@ func TestStandIn_RewrittenKeys(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// A stand-in does not serve once a key has come back changed, even if that happens while it is set up, or just after.
+func TestStandIn_RewrittenLater(t *testing.T) {
+	t.Parallel()
+	const tenant, setUp = rig.OtherTag + "tenant", 200 * time.Millisecond
+	for name, replyTime := range map[string]time.Duration{"during the set-up": 0, "after it": 3 * setUp} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, long := rig.NewCluster(t, rig.ClusterKinds["client"]), redlock.WithTTL(time.Hour)
+				var found atomic.Bool
+				promoted := c.Home.Replica()
+				settingUp := make(chan struct{}, 1)
+				client := newWatchedClient(c, redis.ClusterOptions{Dialer: c.Net.DialContext}, nil)
+				client.AddHook(rig.BeforeEach(func(cmd redis.Cmder) {
+					if strings.Contains(fmt.Sprint(cmd.Args()), tenant) {
+						prefixKeys(cmd)
+					}
+				}))
+				m := c.NewManagerOn(redlock.Client(client.ClusterClient))
+				c.MustLock(m, rig.SlotTag+"a", long)
+				c.KeyPrefix = "app:"
+				held := c.MustLock(c.NewManagerOn(redlock.Node{Cluster: c.Seeds, Dialer: c.Net.DialContext}), tenant, long)
+				c.EachMember(func(n *fakeredis.Node) {
+					n.OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+						switch {
+						case rig.IsMasterCheck(cmd) && slices.Contains(cmd.Args, "app:"+tenant):
+							a.Delay = replyTime
+						case cmd.Name == "EXISTS" && n == promoted && !found.Swap(true):
+							settingUp <- struct{}{} // a stand-in has found the promoted replica
+							a.Delay = setUp
+						}
+						return a
+					})
+				})
+				first := make(chan error, 1)
+				go func() {
+					<-settingUp
+					_, err := m.TryLock(t.Context(), tenant)
+					first <- err
+				}()
+				strand(c, m, client)
+				require.ErrorIs(t, require.Receive(t, "the first call", first), redlock.ErrTaken)
+				requirelock.Taken(t, m, tenant)
+				requirelock.Held(t, held)
+			})
+		})
 	}
 }
 
