@@ -210,6 +210,7 @@ func Addr(host string, port int) Node { return Node{Host: host, Port: port} }
 // connects only through a DialHook, or if all masters and seeds are silent. In all these cases, a holder can miss the
 // grace period of the next master. Your client waits for its ReadTimeout, which is 5s by default, and forever with -1.
 // With a MaxRetries of 3, it waits up to four times its ReadTimeout. Allow for that in the TTL, or use a URI.
+// A hook that rewrites only some keys can go unnoticed, and the stand-in then gives two holders.
 //
 // An open circuit breaker in a cluster client's hook blocks the checks, so a holder can miss the grace period.
 //

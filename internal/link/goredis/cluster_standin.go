@@ -27,7 +27,7 @@ func (t *Transport) allowsStandInLocked() bool {
 // keys can show that in a reply which arrives after a stand-in has taken over, and so ends its service.
 func (t *Transport) noteKeyLocked(check *pipelinedCommand) {
 	received, found := check.result.Reply.CheckedKey()
-	if !found || t.ownsClient() {
+	if !found || t.ownsClient() { // our own client has no stand-in
 		return
 	}
 	t.keyReturned = true
@@ -43,7 +43,7 @@ func (t *Transport) noteKeyLocked(check *pipelinedCommand) {
 func (t *Transport) trySwitchTo(r *route) (switched bool) {
 	t.mu.Lock()
 	defer t.mu.UnlockAndRun()
-	if !t.ownsClient() && !t.allowsStandInLocked() {
+	if t.ctx.Err() != nil || !t.ownsClient() && !t.allowsStandInLocked() { // the caller closes r without the mutex
 		return false
 	}
 	t.switchTo(r)

@@ -251,11 +251,13 @@ func TestStandIn_RewrittenKeys(t *testing.T) {
 func TestStandIn_RewrittenLater(t *testing.T) {
 	t.Parallel()
 	const tenant, setUp = rig.OtherTag + "tenant", 200 * time.Millisecond
-	for name, replyTime := range map[string]time.Duration{"during the set-up": 0, "after it": 3 * setUp} {
+	for name, replyTime := range map[string]time.Duration{
+		"during the set-up": 0, "after it": 3 * setUp, "after its timeout": 8 * setUp,
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, long := rig.NewCluster(t, rig.ClusterKinds["client"]), redlock.WithTTL(time.Hour)
-				var found atomic.Bool
+				var found, checked atomic.Bool
 				promoted := c.Home.Replica()
 				settingUp := make(chan struct{}, 1)
 				client := newWatchedClient(c, redis.ClusterOptions{Dialer: c.Net.DialContext}, nil)
@@ -266,12 +268,11 @@ func TestStandIn_RewrittenLater(t *testing.T) {
 				}))
 				m := c.NewManagerOn(redlock.Client(client.ClusterClient))
 				c.MustLock(m, rig.SlotTag+"a", long)
-				c.KeyPrefix = "app:"
-				held := c.MustLock(c.NewManagerOn(redlock.Node{Cluster: c.Seeds, Dialer: c.Net.DialContext}), tenant, long)
+				c.Other.Master().Set("app:"+tenant, "theirs", time.Hour)
 				c.EachMember(func(n *fakeredis.Node) {
 					n.OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
 						switch {
-						case rig.IsMasterCheck(cmd) && slices.Contains(cmd.Args, "app:"+tenant):
+						case rig.IsMasterCheck(cmd) && slices.Contains(cmd.Args, "app:"+tenant) && !checked.Swap(true):
 							a.Delay = replyTime
 						case cmd.Name == "EXISTS" && n == promoted && !found.Swap(true):
 							settingUp <- struct{}{} // a stand-in has found the promoted replica
@@ -283,13 +284,17 @@ func TestStandIn_RewrittenLater(t *testing.T) {
 				first := make(chan error, 1)
 				go func() {
 					<-settingUp
-					_, err := m.TryLock(t.Context(), tenant)
+					_, err := m.TryLock(rig.WithTimeout(t, 4*setUp), tenant) // a retry would precede the late reply
 					first <- err
 				}()
 				strand(c, m, client)
-				require.ErrorIs(t, require.Receive(t, "the first call", first), redlock.ErrTaken)
+				want := redlock.ErrTaken
+				if replyTime > 4*setUp {
+					want = context.DeadlineExceeded
+				}
+				require.ErrorIs(t, require.Receive(t, "the first call", first), want)
+				faketime.Advance(replyTime)
 				requirelock.Taken(t, m, tenant)
-				requirelock.Held(t, held)
 			})
 		})
 	}
