@@ -172,6 +172,7 @@ func TestFault_DataLoss(t *testing.T) {
 		require.NoError(t, lock.Extend(ctx, 0))
 		q.wantEverywhere(t, lock.Resource(), lock.Token())
 	}
+	q.servers[1].Kill(t) // or the manager could repair the first server before the second has lost the key
 	for i := range 2 {
 		q.servers[i].Restart(t)
 	}
