@@ -220,6 +220,15 @@ var histories = map[string]history{
 		faketime.Advance(lock.TTL() / 3)
 		test(lock)
 	},
+	"Extend that a minority has refused": func(r *rig.Rig, test func(*redlock.Lock)) { // no check follows a refusal
+		lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+		minority := r.Nodes[len(r.Nodes)/2+1:]
+		rig.Each(minority, func(n *fakeredis.Node) { n.FailWith("evalsha", "ERR try again") })
+		r.MustExtend(lock, time.Hour)
+		rig.Each(minority, func(n *fakeredis.Node) { n.FailWith("evalsha", "") })
+		faketime.Advance(lock.TTL() / 3)
+		test(lock)
+	},
 	"resumed with more": resumedWith(time.Hour),
 	"resumed with less": resumedWith(2 * time.Second),
 	"extended reader":   extendedToMinute(redlock.WithAutoRenew(), redlock.WithShared()),

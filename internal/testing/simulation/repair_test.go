@@ -71,6 +71,13 @@ func newSimHolder(r *rig.Rig, rng simRand) (*redlock.Lock, []*fakeredis.Path) {
 	return lock, paths
 }
 
+// restartEmpty restarts some nodes without their data. Half of the time, no manager can tell that they are new, because
+// the grace period and its check would otherwise decide before any renewal does.
+func restartEmpty(r *rig.Rig, rng simRand, nodes []int) {
+	restart := simPick(rng, (*fakeredis.Node).StartEmpty, (*fakeredis.Node).ReviveEmpty)
+	rig.Each(nodes, func(i int) { restart(r.Nodes[i]) })
+}
+
 // A lock stays lost if a majority goes down one node after another and returns empty, whichever of them
 // its manager dials first, and even if one of them is slow.
 func TestSimulation_Overlap(t *testing.T) {
@@ -88,7 +95,7 @@ func TestSimulation_Overlap(t *testing.T) {
 			if rng.chance(0.3) {
 				paths[simPick(rng, wiped...)].SetDelay(0, simSlowReply)
 			}
-			rig.Each(wiped, func(i int) { r.Nodes[i].StartEmpty() })
+			restartEmpty(r, rng, wiped)
 			r.MustUnlock(r.MustLock(r.Manager, "a"))
 
 			until := lock.Until()
@@ -114,7 +121,7 @@ func TestSimulation_SlowNode(t *testing.T) {
 			for _, i := range others[:1+rng.IntN(len(others))] {
 				paths[i].SetDelay(0, simSlowReply-rng.upTo(simSlowReply))
 			}
-			rig.Each(restarted, func(i int) { r.Nodes[i].StartEmpty() })
+			restartEmpty(r, rng, restarted)
 			if rng.chance(0.5) && lock.TTL() > 0 {
 				require.NoError(t, lock.Extend(t.Context(), 0))
 			}
