@@ -1,6 +1,8 @@
 package redlock_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +16,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/requirelock"
 	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/recipes"
+	"github.com/redlock-go/redlock/redlock"
 )
 
 // onRefusals runs f for each kind of cluster node, and each way in which the home shard's master can refuse all checks.
@@ -47,6 +50,42 @@ func TestClusterGrace_RefusesAfterRestart(t *testing.T) {
 			require.NoError(t, holder.Close(t.Context()))
 			require.Equal(t, "warnings", strings.Count(log.String(), refusalWarning), 1)
 		})
+	}
+}
+
+// A proxy can refuse the check while the master still rejects all keys, so that no holder can check its lock. That time
+// does not count, whether the rival keeps trying or not.
+func TestClusterGrace_RefusesWhileDown(t *testing.T) {
+	t.Parallel()
+	for _, code := range []string{"CLUSTERDOWN", "LOADING"} {
+		for _, idle := range []bool{false, true} {
+			t.Run(fmt.Sprint(code, "/idle=", idle), func(t *testing.T) {
+				rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+					rival := connected(c)
+					lost := c.MustLock(c.NewManager(), rig.SlotTag+"a", longTTL)
+					requirelock.Taken(t, rival, lost.Resource())
+					faketime.Advance(2 * time.Second)
+					c.Home.Master().StartEmpty()
+					up := time.Now().Add(10 * time.Second)
+					c.Home.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+						if rig.IsMasterCheck(cmd) {
+							a.Reply = "-ERR throttled\r\n"
+						} else if time.Now().Before(up) && slices.Contains(cmd.Args, lost.Resource()) {
+							a.Reply = "-" + code + " try again later\r\n"
+						}
+						return a
+					})
+					for tries := 0; time.Until(up) > 0; tries++ {
+						if (!idle || tries < 5) && time.Until(up) > time.Second {
+							_, err := rival.TryLock(t.Context(), lost.Resource())
+							require.ErrorIs(t, err, redlock.ErrNoQuorum)
+						}
+						faketime.Sleep(min(100*time.Millisecond, time.Until(up)))
+					}
+					requireLossFirst(c, lost, rival)
+				})
+			})
+		}
 	}
 }
 

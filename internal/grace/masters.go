@@ -29,6 +29,7 @@ type refusal struct {
 	last         time.Time // when the last was refused
 	intermittent bool      // the address has answered a check since the first
 	recovered    bool      // and since the last
+	premature    bool      // the master was down during the period, so the next refusal begins that again
 }
 
 type master struct {
@@ -113,13 +114,24 @@ func (m *Masters) MeetRefusal(address string) (replaces, isNews bool) {
 	replaces = r == nil || r.recovered && time.Since(r.last) >= refusalGap
 	if replaces {
 		r = new(refusal)
-		r.period.begin(time.Time{}, true)
 		m.refusals[address] = r
+	}
+	if replaces || r.premature {
+		r.period.begin(time.Time{}, true)
+		r.premature = false
 	}
 	r.last = time.Now()
 	r.recovered = false
 	throughout := !r.intermittent && !r.period.Active()
 	return replaces, throughout && m.warnOnce()
+}
+
+// NoteDown records that the master at address has rejected a command, as it does for a while after a restart. A proxy
+// can refuse checks meanwhile, but that time does not count, because the holders cannot check their locks.
+func (m *Masters) NoteDown(address string) {
+	if m.Distrusts(address) {
+		m.refusals[address].premature = true
+	}
 }
 
 // Distrusts reports whether an acquire is void if address has refused its check. The period does not concern other
