@@ -203,9 +203,11 @@ var situations = map[string]func(*network, *request){
 
 // When a call has returned, the library no longer uses the strings and the context that it was given.
 func TestArguments_Reused(t *testing.T) {
+	t.Parallel()
 	for callName, call := range publicCalls {
 		for transport, onClients := range map[string]bool{"address": false, "client": true} {
 			t.Run(callName+"/"+transport, func(t *testing.T) {
+				t.Parallel()
 				simulateEach(t, situations, func(t *testing.T, n *network, begin func(*network, *request)) {
 					out := &output{}
 					r := &request{t: t, ctx: t.Context(), work: work(5 * roundTrip)}
