@@ -21,7 +21,10 @@ import (
 	"github.com/redlock-go/redlock/redlock"
 )
 
-const roundTrip = 2 * time.Millisecond
+const (
+	roundTrip        = 2 * time.Millisecond
+	distantRoundTrip = 40 * time.Millisecond
+)
 
 var errJob = errors.New("job failed")
 
@@ -122,6 +125,10 @@ func (n *network) each(f func(*fakeredis.Node)) {
 	for _, node := range n.nodes {
 		f(node)
 	}
+}
+
+func (n *network) setRoundTrip(d time.Duration) {
+	n.each(func(node *fakeredis.Node) { node.SetDelay(d/2, d/2) })
 }
 
 // wantKeys checks the space-separated lock keys of every node, once pending releases have arrived.
