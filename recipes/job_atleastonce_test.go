@@ -393,3 +393,16 @@ func TestAtLeastOnce_FinishedMessage(t *testing.T) {
 		})
 	}
 }
+
+// On frozen nodes, a message without a wait fails after its two attempts, and does not also wait for its mark.
+func TestAtLeastOnce_FrozenMessage(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		job := recipes.Job{Manager: n.manager(), Name: "job:1", AtLeastOnce: true}
+		require.NoError(t, job.Manager.Do(t.Context(), "a", work(0)))
+		n.each((*fakeredis.Node).Pause)
+		defer n.each((*fakeredis.Node).Resume)
+		start := time.Now()
+		require.ErrorIs(t, errOf(job.RunKey(t.Context(), "1", fail, redlock.WithWait(0))), redlock.ErrNoQuorum)
+		require.Between(t, "the time of the call", time.Since(start), time.Second, 6*time.Second)
+	})
+}
