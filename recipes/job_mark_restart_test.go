@@ -244,6 +244,21 @@ func TestMark_RestartWithoutInfo(t *testing.T) {
 	}
 }
 
+// Without INFO, a dead node does not delay the write-back, which is all that keeps another process from the run.
+func TestMark_RestartBesideDeadNode(t *testing.T) {
+	simulateEach(t, allTriggers(), func(t *testing.T, n *network, run trigger) {
+		n.each(func(node *fakeredis.Node) { node.Deny("info") })
+		ctx, quiet := t.Context(), redlock.WithLogger(slog.New(slog.DiscardHandler))
+		wantStart(t, true)(run(ctx, n.start(redlock.Config{}, quiet).m, nil, work(0)))
+		n.nodes[0].Kill()
+		faketime.Sleep(5 * time.Second)
+		n.nodes[1].StartEmpty()
+		n.nodes[2].StartEmpty()
+		faketime.Sleep(900 * time.Millisecond) // the manager has reconnected
+		wantStart(t, false)(run(ctx, n.start(redlock.Config{}, quiet).m, nil, fail))
+	})
+}
+
 // A Once that gives up leaves its record even if a node has a bad setting. With a bad argument, it leaves no key.
 func TestMark_OnceRecord(t *testing.T) {
 	onBothTransports(t, func(t *testing.T, n *network) {
