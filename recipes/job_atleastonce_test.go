@@ -317,6 +317,26 @@ func TestAtLeastOnce_LateLook(t *testing.T) {
 	})
 }
 
+// It also holds if the period ends while the start of the run is recorded. The status then shows the current run.
+func TestAtLeastOnce_LateStart(t *testing.T) {
+	for before := 7 * distantRoundTrip; before > 0; before -= distantRoundTrip / 2 {
+		simulate(t, func(t *testing.T, n *network) {
+			n.setRoundTrip(distantRoundTrip)
+			job := recipes.Job{Manager: n.manager(), Name: "job", Period: time.Minute, AtLeastOnce: true}
+			end := time.Now().Add(time.Minute)
+			faketime.Sleep(50 * time.Second)
+			failUntil(t, job, end.Add(-before))
+			job.Manager = n.manager()
+			wantStart(t, true)(job.Run(t.Context(), func(ctx context.Context, _ *redlock.Lock) error {
+				run, _ := recipes.RunFromContext(ctx)
+				require.Equal(t, "the period", run.ScheduledAt, time.Now().Truncate(time.Minute).UTC())
+				require.Equal(t, "the last run", statusOf(t, job.Manager).LastRun.ID, run.ID)
+				return nil
+			}))
+		})
+	}
+}
+
 // If only the first of three machines fails, and each time just after the end of a period, the others finish the job.
 // No call waits for longer than it may.
 func TestAtLeastOnce_OneMachineFails(t *testing.T) {

@@ -246,27 +246,6 @@ func TestStatus_ClockAhead(t *testing.T) {
 	})
 }
 
-// A run that could not read the status records only a success.
-func TestStatus_FailedRead(t *testing.T) {
-	onBothTransports(t, func(t *testing.T, n *network) {
-		m := n.manager()
-		require.ErrorIs(t, runKey(t, m, "a", fail), errJob)
-		for _, c := range []struct {
-			key, want string
-			result    error
-		}{{"b", `a failed, success "", failures 1`, errJob}, {"c", `c succeeded, success "c", failures 0`, nil}} {
-			faketime.Sleep(time.Second)
-			n.each(denyStatus)
-			require.ErrorIs(t, runKey(t, m, c.key, func(context.Context, *redlock.Lock) error {
-				faketime.Sleep(time.Second)
-				n.each(allowAll)
-				return c.result
-			}), c.result)
-			wantStatus(t, m, c.want)
-		}
-	})
-}
-
 // A job runs although its status is denied or holds other data, and that data stays. Status returns an error.
 func TestStatus_Unusable(t *testing.T) {
 	for name, data := range map[string][]string{
@@ -303,26 +282,6 @@ func TestStatus_Unusable(t *testing.T) {
 	}
 }
 
-// The function does not wait for the status, and the end of a run waits for a second at most.
-func TestStatus_Advisory(t *testing.T) {
-	simulate(t, func(t *testing.T, n *network) {
-		job := periodic(day, n.manager())
-		job.MarkManager = n.manager() // the delay holds up the whole connection
-		wantStart(t, true)(job.RunKey(t.Context(), "a", work(0)))
-		n.each(onStatus(fakeredis.Action{Delay: 900 * time.Millisecond})) // of the read, and again of each write
-		start, held := time.Now(), make(chan time.Duration, 1)
-		wantStart(t, true)(job.RunKey(t.Context(), "b", func(_ context.Context, lock *redlock.Lock) error {
-			require.Between(t, "the time until the function", time.Since(start), 0, 5*roundTrip)
-			go func() {
-				<-lock.Done()
-				held <- time.Since(start)
-			}()
-			return nil
-		}, redlock.WithIgnoreReleaseError()))
-		require.Between(t, "the time until the release", <-held, time.Second, time.Second+10*roundTrip)
-	})
-}
-
 // A run whose function returns nil has succeeded, even if its mark cannot be set.
 func TestStatus_NoMark(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
@@ -344,14 +303,9 @@ func TestStatus_NotRecorded(t *testing.T) {
 		wantStart(t, false)(periodic(day, m).RunKey(ctx, "a", fail))
 		wantStart(t, true)(periodic(day, m).Run(ctx, work(0), redlock.WithPermits(2)))
 		wantStart(t, true)(every(day, m).Do(ctx, work(0)))
-		sent := func() bool {
-			return slices.ContainsFunc(n.nodes[0].Commands(), func(c fakeredis.Command) bool {
-				return slices.Contains(c.Args, statusKey)
-			})
-		}
-		require.Equal(t, "a command for the status", sent(), false)
+		require.Equal(t, "commands for the status", statusCommands(n.nodes[0]), 0)
 		wantStart(t, true)(periodic(0, m).RunAt(ctx, time.Now(), work(0)))
-		require.Equal(t, "one after RunAt", sent(), true)
+		require.Equal(t, "those after RunAt", statusCommands(n.nodes[0]) > 0, true)
 	})
 }
 

@@ -24,15 +24,17 @@ type sample struct {
 	ctx  context.Context
 	n    *network
 	m    *redlock.Manager // it is connected
-	name string           // of a free resource
-	held *redlock.Lock    // of another resource
+	host *fakeredis.Host
+	name string        // of a free resource
+	held *redlock.Lock // of another resource
 
 	start time.Time
 }
 
 // newSample returns a sample whose manager has all the connections that it can use.
 func (n *network) newSample(name string) *sample {
-	s := &sample{ctx: n.t.Context(), n: n, m: n.manager(), name: name}
+	p := n.start(redlock.Config{})
+	s := &sample{ctx: n.t.Context(), n: n, m: p.m, host: p.host, name: name}
 	var err error
 	s.held, err = s.m.Lock(s.ctx, "held:"+name)
 	s.restart(err)
@@ -58,15 +60,8 @@ func (s *sample) lock(opts ...redlock.LockOption) error {
 	return errOf(s.m.Lock(s.ctx, s.name, opts...))
 }
 
-// job triggers a job that outlasts the record of its start. The time of its function does not count.
 func (s *sample) job(atLeastOnce bool) error {
-	const takes = 100 * time.Millisecond
-	job := recipes.Job{Manager: s.m, Name: s.name, Period: day, AtLeastOnce: atLeastOnce}
-	ran, err := job.Run(s.ctx, work(takes))
-	if ran {
-		s.start = s.start.Add(takes)
-	}
-	return err
+	return errOf(recipes.Job{Manager: s.m, Name: s.name, Period: day, AtLeastOnce: atLeastOnce}.Run(s.ctx, noWork))
 }
 
 func (s *sample) message(atLeastOnce bool) error {
@@ -191,7 +186,7 @@ func TestRoundTrips(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			require.Between(t, "calls", len(samples[name]), 1, math.MaxInt)
 			onOneAndThree(t, func(t *testing.T, n *network) {
-				n.each(func(node *fakeredis.Node) { node.SetDelay(distance/2, distance/2) })
+				n.setRoundTrip(distance)
 				want := row[2]
 				if n.onClients {
 					want = row[3]
