@@ -16,7 +16,7 @@ const (
 )
 
 // keyRetention is the default without a period, and the least for RunKey with a period of a day or more. It outlasts
-// a month, which is a common key.
+// a month, which is a common key. The status of a job with a period lasts at least as long as such a key.
 const keyRetention = 35 * 24 * time.Hour
 
 // An identity names one run of a job, by a key or else by a time.

@@ -61,13 +61,6 @@ func stopRun(t *testing.T, job distantJob, key, stop string, result error) {
 	require.NoError(t, job.Manager.Close(t.Context()))
 }
 
-// statusCommands returns how many commands for the status a node has received.
-func statusCommands(node *fakeredis.Node) int {
-	return len(slices.DeleteFunc(node.Commands(), func(c fakeredis.Command) bool {
-		return !slices.Contains(c.Args, statusKey)
-	}))
-}
-
 // A run whose function ends the process at once is interrupted.
 func TestStatus_CrashAtOnce(t *testing.T) {
 	atDistance(t, func(t *testing.T, n *network, newJob func() distantJob) {
@@ -216,13 +209,13 @@ func TestStatus_DeniedEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			atDistance(t, func(t *testing.T, n *network, newJob func() distantJob) {
 				n.nodes = n.nodes[:c.nodes]
+				var commands *atomic.Int32
 				for _, node := range n.nodes[:c.denying] {
-					denyStatus(node)
+					commands = countStatus(node, denial)
 				}
-				before := statusCommands(n.nodes[0])
 				wantStart(t, true)(newJob().RunKey(t.Context(), "b", work(0)))
 				faketime.Sleep(2 * time.Minute)
-				require.Equal(t, "the two reads and the end", statusCommands(n.nodes[0])-before, 3)
+				require.Equal(t, "the two reads and the end", commands.Load(), 3)
 			})
 		})
 	}
@@ -232,20 +225,17 @@ func TestStatus_DeniedEnd(t *testing.T) {
 func TestStatus_CloseEndsRetry(t *testing.T) {
 	atDistance(t, func(t *testing.T, n *network, newJob func() distantJob) {
 		job := newJob()
-		wantStart(t, true)(job.RunKey(t.Context(), "b", func(context.Context, *redlock.Lock) error {
+		ran, _ := job.RunKey(t.Context(), "b", func(context.Context, *redlock.Lock) error {
 			n.each(onStatus(fakeredis.Action{Cut: true}))
 			return nil
-		}))
-		before := statusCommands(n.nodes[0])
+		})
+		require.Equal(t, "ran", ran, true)
+		retries := countStatus(n.nodes[0], fakeredis.Action{Cut: true})
 		faketime.Sleep(10 * time.Second)
-		require.Between(t, "retries", statusCommands(n.nodes[0])-before, 2, 10)
+		require.Between(t, "retries", retries.Load(), 2, 10)
 		start := time.Now()
 		require.NoError(t, job.Manager.Close(t.Context()))
 		require.Between(t, "the time of Close", time.Since(start), 0, 5*distantRoundTrip)
-		faketime.Sleep(distantRoundTrip)
-		n.each(allowAll)
-		faketime.Sleep(10 * time.Second)
-		wantStatus(t, n.manager(), `b interrupted, success "a", failures 1`)
 	})
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// A run becomes the last one. A success resets the failures, and any other end counts unless it repeats an interruption.
+// A run becomes the last one. A success resets the failures. Any other end counts unless it repeats an interruption.
 func TestStatus_With(t *testing.T) {
 	success := Run{ID: "a", State: Succeeded}
 	run := func(id string, state RunState) Run { return Run{ID: id, State: state} }

@@ -46,19 +46,28 @@ func runKey(t *testing.T, m *redlock.Manager, key string, fn job) error {
 	return errOf(periodic(day, m).RunKey(t.Context(), key, fn))
 }
 
-// onStatus applies an action to the commands for the status.
-func onStatus(action fakeredis.Action) func(*fakeredis.Node) {
-	return func(node *fakeredis.Node) {
-		node.OnCommand(func(c fakeredis.Command) (a fakeredis.Action) {
-			if slices.Contains(c.Args, statusKey) {
-				return action
-			}
-			return a
-		})
-	}
+// countStatus applies an action to a node's commands for the status, and counts them.
+func countStatus(node *fakeredis.Node, action fakeredis.Action) *atomic.Int32 {
+	count := new(atomic.Int32)
+	node.OnCommand(func(c fakeredis.Command) fakeredis.Action {
+		if !slices.Contains(c.Args, statusKey) {
+			return fakeredis.Action{}
+		}
+		count.Add(1)
+		return action
+	})
+	return count
 }
 
-var denyStatus = onStatus(fakeredis.Action{Reply: "-NOPERM No permissions to access a key\r\n"})
+// onStatus applies an action to the commands for the status.
+func onStatus(action fakeredis.Action) func(*fakeredis.Node) {
+	return func(node *fakeredis.Node) { countStatus(node, action) }
+}
+
+var (
+	denial     = fakeredis.Action{Reply: "-NOPERM No permissions to access a key\r\n"}
+	denyStatus = onStatus(denial)
+)
 
 func allowAll(node *fakeredis.Node) { node.OnCommand(nil) }
 
@@ -298,14 +307,14 @@ func TestStatus_NoMark(t *testing.T) {
 // A possible message, a run with permits, a Once and a trigger that runs nothing send no command for the status.
 func TestStatus_NotRecorded(t *testing.T) {
 	simulate(t, func(t *testing.T, n *network) {
-		ctx, m := t.Context(), n.manager()
+		ctx, m, commands := t.Context(), n.manager(), countStatus(n.nodes[0], fakeredis.Action{})
 		wantStart(t, true)(periodic(0, m).RunKey(ctx, "a", work(0)))
 		wantStart(t, false)(periodic(day, m).RunKey(ctx, "a", fail))
 		wantStart(t, true)(periodic(day, m).Run(ctx, work(0), redlock.WithPermits(2)))
 		wantStart(t, true)(every(day, m).Do(ctx, work(0)))
-		require.Equal(t, "commands for the status", statusCommands(n.nodes[0]), 0)
+		require.Equal(t, "commands for the status", commands.Load(), 0)
 		wantStart(t, true)(periodic(0, m).RunAt(ctx, time.Now(), work(0)))
-		require.Equal(t, "those after RunAt", statusCommands(n.nodes[0]) > 0, true)
+		require.Equal(t, "those after RunAt", commands.Load() > 0, true)
 	})
 }
 
@@ -324,6 +333,72 @@ func TestStatus_Key(t *testing.T) {
 		require.NoError(t, errors.Join(err, errOf(job.Manager.ForceUnlockAll(ctx, ""))))
 		require.Equal(t, "listed keys", len(listing.Locks)+len(listing.Marks)+listing.Skipped, 1)
 		require.Between(t, "the TTL", n.nodes[0].PTTL("lock:"+statusKey), row.want-time.Second, row.want)
+	})
+}
+
+// Without a period, the status lasts for the retention, although a rival reads it when it gets the lock.
+func TestStatus_NoPeriod(t *testing.T) {
+	onBothTransports(t, func(t *testing.T, n *network) {
+		ctx, scheduled := t.Context(), time.Now()
+		order := func(m *redlock.Manager) (bool, error) {
+			return recipes.Job{Manager: m, Name: "job", Retention: time.Minute}.RunAt(ctx, scheduled, work(0))
+		}
+		n.setRoundTrip(distantRoundTrip)
+		m, rival := n.newSample("near").m, n.newSample("far")
+		// The run begins after the rival has looked for its mark, and ends before the rival's acquire arrives.
+		n.each(func(node *fakeredis.Node) { rival.host.Path(node).SetDelay(0, 500*time.Millisecond) })
+		skipped := background(func() error { return errOf(order(rival.m)) })
+		wantStart(t, true)(order(m))
+		reads := countStatus(n.nodes[0], fakeredis.Action{})
+		require.NoError(t, <-skipped)
+		require.Equal(t, "the rival's reads", reads.Load(), 1)
+		require.Between(t, "the TTL", n.nodes[0].PTTL(statusKey), 55*time.Second, time.Minute)
+		faketime.Sleep(70 * time.Second)
+		n.wantKeys("")
+	})
+}
+
+// A read renews the status to the time for which its job stores one, once a tenth of that is gone, but never
+// shortens it.
+func TestStatus_Renewal(t *testing.T) {
+	type row struct {
+		reader     recipes.Job
+		left, want time.Duration
+	}
+	simulateEach(t, map[string]row{
+		"old":       {recipes.Job{}, 31 * day, 35 * day},
+		"recent":    {recipes.Job{}, 32 * day, 32 * day},
+		"longer":    {recipes.Job{}, 90 * day, 90 * day},
+		"period":    {recipes.Job{Period: 30 * day}, day, 60 * day},
+		"retention": {recipes.Job{Retention: 2 * day}, day, 2 * day},
+		"no expiry": {},
+	}, func(t *testing.T, n *network, row row) {
+		row.reader.Manager, row.reader.Name = n.manager(), "job"
+		require.NoError(t, runKey(t, row.reader.Manager, "a", work(0)))
+		faketime.Sleep(time.Second)
+		node := n.nodes[0]
+		if row.left == 0 {
+			node.Do("PERSIST", statusKey)
+		} else {
+			node.Do("PEXPIRE", statusKey, fmt.Sprint(row.left.Milliseconds()))
+		}
+		require.NoError(t, errOf(row.reader.Status(t.Context())))
+		faketime.Sleep(5 * roundTrip)
+		require.Equal(t, "the key exists", node.Exists(statusKey), true)
+		require.Between(t, "the TTL", node.PTTL(statusKey), row.want-time.Second, row.want)
+	})
+}
+
+// A status that is read outlasts a quarter without a run.
+func TestStatus_Quarterly(t *testing.T) {
+	onOneAndThree(t, func(t *testing.T, n *network) {
+		m := n.manager()
+		require.NoError(t, runKey(t, m, "Q1", work(0)))
+		for range 13 {
+			faketime.Sleep(5 * roundTrip)
+			n.net.AdvanceClocks(7 * day)
+			wantStatus(t, m, `Q1 succeeded, success "Q1", failures 0`)
+		}
 	})
 }
 
