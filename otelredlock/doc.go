@@ -66,7 +66,8 @@
 //	redlock.job.max_age                  age of the last success beyond which the job is overdue
 //
 // The status comes from the nodes, so every process reports the runs of all
-// processes. Aggregate these gauges with max, and not with sum.
+// processes. Aggregate these gauges with max, and not with sum. A run that is
+// canceled repeatedly counts as one failure.
 //
 // # Outcomes
 //

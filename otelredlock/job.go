@@ -31,7 +31,8 @@ const (
 //
 // A goroutine reads the status at once and then every 15 seconds, so a collection never waits for the nodes and never
 // gets an error. The last success is omitted if none is known. Only maxAge is reported before the first read, and after
-// one that has failed or has taken 10 seconds. To find the cause, call [recipes.Job.Status].
+// one that has failed or has taken 10 seconds. To find the cause, call [recipes.Job.Status]. Those reads keep the
+// status from expiring, also that of a job that no longer runs.
 //
 // The function stop removes the job from the gauges, ends the goroutine and waits for it. It may be called more than
 // once. Call it even if the job's manager has been closed.
@@ -108,7 +109,8 @@ func (o *jobObserver) register(meter metric.Meter) (metric.Registration, error) 
 		return g
 	}
 	success := gauge("redlock.job.last_success.timestamp", "s", "Unix time at which the last successful run ended.")
-	failures := gauge("redlock.job.consecutive_failures", "{run}", "Failed or interrupted runs since the last success.")
+	failures := gauge("redlock.job.consecutive_failures", "{run}",
+		"Failed or interrupted runs since the last success. A run that is canceled repeatedly counts once.")
 	active := gauge("redlock.job.active", "{run}", "1 while a run is in progress in any process, and otherwise 0.")
 	maxAge := gauge("redlock.job.max_age", "s", "Age of the last success beyond which the job is overdue.")
 	if failed != nil {

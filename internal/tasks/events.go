@@ -4,8 +4,8 @@ import "sync"
 
 const maxQueuedEvents = 1000
 
-// Events runs hooks and log calls in order on a goroutine of its own, so that the user's
-// code cannot delay a lock or a node. The goroutine exists only while there are events.
+// Events runs functions in order on a goroutine of its own, so that they cannot delay their
+// caller: hooks, log calls and the records of a job. The goroutine exists only while there are events.
 type Events struct {
 	running *sync.WaitGroup
 
