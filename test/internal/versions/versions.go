@@ -19,7 +19,7 @@ const (
 	Baseline = "1e63da70c8d867156648c4f79adac92b2a2c416d"
 
 	// Previous is the latest release.
-	Previous = "c03f5be43a525bcae2c802dfd31599bbbda869df"
+	Previous = "c19819ea4cec34ee625d0d39fd139624ef41f4dc"
 
 	// Current is the version of the working tree.
 	Current = "current"
