@@ -49,13 +49,15 @@ func TestAtLeastOnce_BackgroundFailure(t *testing.T) {
 	b.run(nextTrigger, 0, "ran")
 }
 
-// A run counts if its background work ends within --grace.
+// A run counts if its background work ends within --grace. The notice of that wait needs a terminal, but the worker
+// reads a FIFO, because SIGTTIN would stop it if it began to read the terminal after the script has exited.
 func TestAtLeastOnce_BackgroundEnds(t *testing.T) {
 	b := newWorkerBed(t)
 	b.write("script", "trap '' HUP; sh worker & "+awaitWorker)
-	p := b.startOnTerminal(atLeastOnce + "--grace 1h --id 1 job -- sh script 3<&0")
+	b.run("mkfifo input", 0)
+	p := b.startOnTerminal(atLeastOnce + "--grace 1h --id 1 job -- sh script 3<>input")
 	p.expect("the command has exited; waiting for")
-	p.send("\n")
+	b.run("echo >input", 0)
 	p.wait(0, "uploaded")
 	b.run(nextTrigger, 9)
 }
