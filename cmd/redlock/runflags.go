@@ -54,8 +54,12 @@ With --at-least-once, a run does not count if a background process must be
 terminated after --grace, as in a script that ends in "upload &" or
 "tee >(upload)". The status is then 75 instead of 0. The script must wait for
 that process or stop it. On Linux, a daemon or a lone sleep is terminated too,
-but the run still counts. Work in a session of its own, as under setsid, counts
-as a daemon. Elsewhere, any terminated process keeps the run from counting.
+but the run still counts. A daemon is any process in another session whose
+leader is alive. So "setsid upload &" is terminated, and the run still counts.
+A daemon that forks twice has no such leader, so it counts as work, as does
+"su -c 'upload &'". On other systems, any terminated process keeps the run from
+counting. With or without the flag, 'redlock status' shows a run whose work was
+terminated as failed.
 
 A forwarded SIGTERM goes to the process group of COMMAND first. Any other
 descendant gets it once its parent has exited, or after --grace. That group

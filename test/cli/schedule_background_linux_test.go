@@ -41,6 +41,19 @@ func TestAtLeastOnce_BackgroundWork(t *testing.T) {
 	}
 }
 
+// Work in a session whose leader has exited is no daemon. The script makes such a session as "su -c" does, or a
+// program that forks twice. Without --at-least-once, the status shows the failure.
+func TestAtLeastOnce_BackgroundSession(t *testing.T) {
+	b := newWorkerBed(t)
+	b.need("setsid -w")
+	b.write("script", "setsid -w sh -c 'sh worker &'; "+awaitWorker)
+	b.run(atLeastOnce+"--grace 0.1 --id 1 job -- sh script 3<&0", 75, "sent SIGTERM", "does not count")
+	b.run(nextTrigger, 0, "ran")
+
+	b.run("redlock run --grace 0.1 --id 2 job -- sh script 3<&0", 0, "sent SIGTERM")
+	b.run("redlock status job", 0, "failed", "1 in a row")
+}
+
 // A script that fails keeps its own status, although its background work is terminated.
 func TestAtLeastOnce_BackgroundFailure(t *testing.T) {
 	b := newWorkerBed(t)
@@ -65,7 +78,8 @@ func TestAtLeastOnce_BackgroundEnds(t *testing.T) {
 // A run counts although a daemon, or the sleep of a stopped heartbeat, is terminated after it.
 func TestAtLeastOnce_BackgroundIdle(t *testing.T) {
 	for name, script := range map[string]string{
-		"daemon": "setsid sh worker & " + awaitWorker,
+		"daemon":              "setsid sh worker & " + awaitWorker,
+		"daemon with a child": "setsid sh -c 'sh worker; true' & " + awaitWorker,
 		"stopped heartbeat": `(while :; do sleep 600 & echo $! >started; wait; done) & read pid <started
 			until [ "$(cat /proc/$pid/comm)" = sleep ]; do :; done
 			kill $!; wait`,
