@@ -13,7 +13,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
-// awaitStatus waits until the status of "job" contains text, because a run does not wait for the record of its start.
+// awaitStatus waits until the status of "job" contains text, because a run waits only briefly for its record.
 func (b *bed) awaitStatus(text string) {
 	b.Helper()
 	require.Eventually(b, func() error {
@@ -60,6 +60,56 @@ func TestStatus_Unfinished(t *testing.T) {
 	p.wait(0)
 	b.awaitStatus("2 in a row")
 	b.run("redlock run --id b job -- false", 0) // it still counts as the run
+}
+
+// A run that fails after a signal is interrupted, and has an end. A run that is stopped repeatedly counts once.
+func TestStatus_Signal(t *testing.T) {
+	const command = ` job -- sh -c 'echo ready; read line; kill $PPID; exec sleep 60'` // its parent is the keeper
+	for name, c := range map[string]struct {
+		stop   func(*process)
+		status int
+	}{
+		"TERM":   {func(p *process) { p.signal(syscall.SIGTERM) }, 143},
+		"INT":    {func(p *process) { p.signal(syscall.SIGINT) }, 130},
+		"HUP":    {func(p *process) { p.signal(syscall.SIGHUP) }, 129},
+		"Ctrl-C": {func(p *process) { p.send(ctrlC) }, 130},
+		"keeper": {func(p *process) { p.send("\n") }, 143},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t, 1)
+			interrupt := func(run string, failures int) {
+				p := b.startOnTerminal(run + command)
+				p.expect("ready")
+				c.stop(p)
+				p.wait(c.status)
+				b.run("redlock status job", 0,
+					"interrupted", fmt.Sprintf(":%d, ended ", p.cmd.Process.Pid), " after ", fmt.Sprint(failures, " in a row"))
+			}
+			for range 3 {
+				interrupt(atLeastOnce+"--id 1", 1)
+			}
+			interrupt("redlock run --id 2", 2)
+			b.run("redlock status --json job", 0, "last_run", "ended_at", "interrupted")
+		})
+	}
+}
+
+// A run that loses its lock has failed, even after a signal, and counts each time.
+func TestStatus_Lost(t *testing.T) {
+	b := newBed(t, 1)
+	b.writeRenewing(time.Hour)
+	b.write("script", `trap 'echo got HUP' HUP; echo ready; while :; do sleep 0.1; done`)
+	for i, signaled := range []bool{false, true} {
+		p := b.start(atLeastOnce + "--config config.json --id 1 job -- sh script")
+		p.expect("ready")
+		if signaled {
+			p.signal(syscall.SIGHUP)
+			p.expect("got HUP")
+		}
+		b.run("redlock unlock --yes job", 0)
+		p.wait(75, "the lock was lost")
+		b.run("redlock status job", 0, "failed", fmt.Sprint(i+1, " in a row"))
+	}
 }
 
 // Two processes that are killed in turn count as two failures.
