@@ -13,6 +13,11 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/require"
 )
 
+const (
+	statusKey = "job:run::status"
+	day       = 24 * time.Hour
+)
+
 // awaitStatus waits until the status of "job" contains text, because a run waits only briefly for its record.
 func (b *bed) awaitStatus(text string) {
 	b.Helper()
@@ -22,6 +27,14 @@ func (b *bed) awaitStatus(text string) {
 		}
 		return nil
 	})
+}
+
+// requireStatusTTL requires that the status of "job" was set to expire after want, within the last ten minutes.
+func (b *bed) requireStatusTTL(want time.Duration) {
+	b.Helper()
+	got, err := b.servers[0].Client.PTTL(b.Context(), statusKey).Result()
+	require.NoError(b, err)
+	require.Between(b, "the TTL of the status", got, want-10*time.Minute, want)
 }
 
 // Status shows a run in progress, a success and the failures since, on one server and on a quorum.
@@ -163,4 +176,49 @@ func TestStatus_MaxAge(t *testing.T) {
 	b.run("redlock status data", 78, "holds data", "key_prefix")
 	b.servers[0].Kill(t)
 	b.run("redlock status --max-age 25h job", 69, "no quorum")
+}
+
+// The retention limits the status only with --at alone.
+func TestStatus_Retention(t *testing.T) {
+	at := fmt.Sprint("--at ", time.Now().Unix())
+	b := newBed(t, 1)
+	for flags, want := range map[string]time.Duration{
+		at: 2 * time.Hour, at + " --every 1m": 35 * day, "--every 1h": 35 * day, "--id 1": 35 * day,
+	} {
+		require.NoError(t, b.servers[0].Client.Del(t.Context(), statusKey).Err())
+		b.run("redlock run --retention 2h "+flags+" job -- echo ran", 0, "ran")
+		b.requireStatusTTL(want)
+	}
+}
+
+// Reading a status renews it to 35 days if less than 90% of that is left, and never shortens it.
+func TestStatus_Renewal(t *testing.T) {
+	b := newBed(t, 1)
+	b.run("redlock run --id 1 job -- true", 0)
+	for left, want := range map[time.Duration]time.Duration{
+		time.Hour: 35 * day, 31 * day: 35 * day, 32 * day: 32 * day, 100 * day: 100 * day,
+	} {
+		require.NoError(t, b.servers[0].Client.PExpire(t.Context(), statusKey, left).Err())
+		b.run("redlock status job", 0, "succeeded")
+		b.requireStatusTTL(want)
+	}
+}
+
+// A server that refuses to renew the status still answers the read.
+func TestStatus_RenewalRefused(t *testing.T) {
+	for name, refuse := range map[string][]any{
+		"no PEXPIRE":       {"ACL", "SETUSER", "default", "-pexpire"},
+		"read-only user":   {"ACL", "SETUSER", "default", "-@write"},
+		"too few replicas": {"CONFIG", "SET", "min-replicas-to-write", 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t, 1)
+			client := b.servers[0].Client
+			b.run("redlock run --id 1 job -- true", 0)
+			require.NoError(t, client.PExpire(t.Context(), statusKey, time.Hour).Err())
+			require.NoError(t, client.Do(t.Context(), refuse...).Err())
+			b.run("redlock status job", 0, "succeeded")
+			b.requireStatusTTL(time.Hour)
+		})
+	}
 }
