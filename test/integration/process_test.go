@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"os/exec"
 	"strings"
@@ -113,6 +114,12 @@ func (c *child) execute(line string) (err error) {
 		if !c.election.IsLeader() {
 			err = errors.New("not the leader")
 		}
+	case "fatal":
+		job := recipes.Job{Manager: c.manager, Name: c.resource, Period: 24 * time.Hour, AtLeastOnce: argument == "true"}
+		_, err = job.RunKey(ctx, "today", func(context.Context, *redlock.Lock) error {
+			log.New(io.Discard, "", 0).Fatal("a setting is missing")
+			return nil
+		})
 	case "maxfiles":
 		err = limitFiles(argument)
 	default:
