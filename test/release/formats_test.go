@@ -98,6 +98,21 @@ func TestFormats(t *testing.T) {
 			ConsecutiveFailures: 3,
 		})
 	})
+	t.Run("status of a canceled run", func(t *testing.T) {
+		const member = `redlock-status:{"last":{"id":"7","owner":"web-1:815","started":"2027-01-08T05:00:00Z",` +
+			`"ended":"2027-01-08T05:01:00Z","state":"interrupted"},"failures":1}`
+		stored := redis.Z{Member: member, Score: 1799384400000001}
+		require.NoError(t, server.Client.ZAdd(ctx, "import:run::status", stored).Err())
+		status, err := recipes.Job{Manager: m, Name: "import"}.Status(ctx)
+		require.NoError(t, err)
+		five := time.Date(2027, 1, 8, 5, 0, 0, 0, time.UTC)
+		require.Equal(t, "the status", status, recipes.Status{
+			LastRun: recipes.Run{
+				ID: "7", Owner: "web-1:815", StartedAt: five, EndedAt: five.Add(time.Minute), State: recipes.Interrupted,
+			},
+			ConsecutiveFailures: 1,
+		})
+	})
 	t.Run("b93848d readers", func(t *testing.T) {
 		set("{7}b", "\x1ereaders")
 		reader := redis.Z{Member: token, Score: float64(time.Now().Add(time.Hour).UnixMilli())}

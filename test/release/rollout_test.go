@@ -134,6 +134,18 @@ func TestRollout_Marks(t *testing.T) {
 	})
 }
 
+// The previous release reads the status of a canceled run, which is interrupted but has an end, and counts on from it.
+func TestRollout_Status(t *testing.T) {
+	t.Parallel()
+	_, nodes := startNodes(t)
+	current := start(t, versions.Build(t, versions.Current, "testdata/status"), nodes)
+	previous := start(t, versions.Build(t, versions.Previous, "testdata/status"), nodes)
+	current.expect("cancel a", "true")
+	previous.expect("status", "a interrupted, ended: true, failures: 1, error: <nil>")
+	previous.expect("fail b", "true")
+	current.expect("status", "b failed, ended: true, failures: 2, error: <nil>")
+}
+
 // One version skips a trigger of gocron that the other has run, also once that has left, and then takes over.
 func TestRollout_Gocron(t *testing.T) {
 	t.Parallel()
