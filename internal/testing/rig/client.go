@@ -3,10 +3,29 @@ package rig
 import (
 	"context"
 	"errors"
+	"net"
+	"regexp"
+	"runtime/debug"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 )
+
+// DialFrom returns a dialer that does not let go-redis replace a broken Pub/Sub connection, which the library would
+// close unused. go-redis holds a mutex meanwhile, and fake time stands still once another goroutine waits for that.
+// A cluster needs it even by address, because the library reaches that through go-redis.
+func DialFrom(host *fakeredis.Host) Dialer {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if replacesSubscription.Match(debug.Stack()) {
+			return nil, errors.New("not redialed")
+		}
+		return host.DialContext(ctx, network, address)
+	}
+}
+
+var replacesSubscription = regexp.MustCompile(`\(\*PubSub\)\.(reconnect|ReceiveTimeout)`)
 
 // PipelineHook intercepts pipelines only. Lock commands are sent in
 // pipelines, so hooks need not implement ProcessHook.

@@ -33,6 +33,12 @@ func Main(m *testing.M) {
 	m.Run()
 }
 
+// RaceEnabled reports whether the test runs with the race detector, which makes a bubble about ten times as slow.
+func RaceEnabled() bool {
+	build, _ := debug.ReadBuildInfo()
+	return slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
 const (
 	// RTT is the round-trip time of the tests that need one.
 	RTT = 2 * time.Millisecond

@@ -1,12 +1,7 @@
 package table
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"net"
-	"regexp"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -20,6 +15,7 @@ import (
 	"github.com/redlock-go/redlock/internal/testing/fakeredis"
 	"github.com/redlock-go/redlock/internal/testing/pages"
 	"github.com/redlock-go/redlock/internal/testing/require"
+	"github.com/redlock-go/redlock/internal/testing/rig"
 	"github.com/redlock-go/redlock/redlock"
 )
 
@@ -96,20 +92,7 @@ func documentedACL(t *testing.T) []string {
 	return rules
 }
 
-type dialer = func(ctx context.Context, network, address string) (net.Conn, error)
-
-// dialFrom returns a dialer that does not let go-redis replace a broken Pub/Sub connection, which the library would
-// close unused. go-redis holds a mutex meanwhile, and fake time stands still once another goroutine waits for that.
-func dialFrom(host *fakeredis.Host) dialer {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		if replacesSubscription.Match(debug.Stack()) {
-			return nil, errors.New("not redialed")
-		}
-		return host.DialContext(ctx, network, address)
-	}
-}
-
-var replacesSubscription = regexp.MustCompile(`\(\*PubSub\)\.(reconnect|ReceiveTimeout)`)
+type dialer = rig.Dialer
 
 // A site is the servers behind one node.
 type site interface {
