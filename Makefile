@@ -95,10 +95,11 @@ suite-cli: counts redis
 	@cd test && $(COUNTS) run test/cli $(GO_TEST) $(ON_SERVERS) ./cli
 
 # With the race detector, two packages that share two cores can reach the default timeout of go test. A thousand
-# periods would take minutes more.
+# periods, or 3,000 cells of the job matrix, would take minutes more.
 suite-race: counts
 	@$(call test_modules,$(UNIT),-race -timeout=30m)
 	@$(COUNTS) run "1,000 periods" $(GO_TEST) -run '_EveryPeriod$$|TestStatus_Polling' ./recipes -periods 1000
+	@$(COUNTS) run "3,000 cells" $(GO_TEST) -run '^TestJobMatrix$$' ./recipes -matrix.cells 3000
 
 # The integration tests run alone, because the other suites keep the processors busy with compiling.
 suite-full: counts servers
