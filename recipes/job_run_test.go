@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -73,5 +74,64 @@ func TestRunFromContext_None(t *testing.T) {
 			require.Equal(t, "has a run", ok, false)
 			return nil
 		}))
+	})
+}
+
+// With the cursor of ExampleRunFromContext, every finished hour is exported once and in order, although the target is
+// down for five hours. The status shows failures until then.
+func TestRunFromContext_Cursor(t *testing.T) {
+	simulate(t, func(t *testing.T, n *network) {
+		start := time.Now().UTC()
+		cursor, targetDown := start.Add(17*time.Minute), false
+		var exported []int
+		exportHour := func(_ context.Context, hour time.Time) error {
+			if targetDown {
+				return errJob
+			}
+			require.Equal(t, "the hour has ended", time.Since(hour) >= time.Hour, true)
+			exported = append(exported, int(hour.Sub(start)/time.Hour))
+			return nil
+		}
+		loadCursor := func(context.Context) (time.Time, error) { return cursor, nil }
+		storeCursor := func(_ context.Context, next time.Time) error {
+			cursor = next
+			return nil
+		}
+		catchUp := func(ctx context.Context, _ *redlock.Lock) error {
+			ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
+			defer cancel()
+			run, _ := recipes.RunFromContext(ctx)
+			hour, err := loadCursor(ctx)
+			if err != nil {
+				return err
+			}
+			hour = hour.Truncate(time.Hour)
+			for hour.Before(run.ScheduledAt) {
+				if err := exportHour(ctx, hour); err != nil {
+					return err
+				}
+				hour = hour.Add(time.Hour)
+				if err := storeCursor(ctx, hour); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+
+		machines, failures := []*redlock.Manager{n.manager(), n.manager()}, 0
+		for i := range 3 * 9 { // each hour has three triggers
+			faketime.Sleep(time.Until(start.Add(time.Duration(i) * 20 * time.Minute)))
+			targetDown = i/3 >= 2 && i/3 < 7
+			export := recipes.Job{Manager: machines[i%2], Name: "job", Period: time.Hour, AtLeastOnce: true}
+			if _, err := export.Run(t.Context(), catchUp); targetDown {
+				require.ErrorIs(t, err, errJob)
+				failures++
+			} else {
+				require.NoError(t, err)
+				failures = 0
+			}
+			require.Equal(t, "failures", statusOf(t, export.Manager).ConsecutiveFailures, failures)
+		}
+		require.Equal(t, "the exported hours", fmt.Sprint(exported), "[0 1 2 3 4 5 6 7]")
 	})
 }
