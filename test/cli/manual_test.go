@@ -90,6 +90,36 @@ func TestManual_CrontabAtLeastOnce(t *testing.T) {
 	}
 }
 
+// With the steps of "A job did not run", a run that has failed is repeated for its own time or key.
+func TestManual_RepeatRun(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/troubleshooting.md")
+	require.NoError(t, err)
+	step := func(start string) string {
+		match := regexp.MustCompile("`(" + start + "[^`]*)`").FindSubmatch(page)
+		require.Equal(t, "docs/troubleshooting.md has "+start, match != nil, true)
+		return string(match[1])
+	}
+	list := strings.ReplaceAll(step("redlock list --marks"), "NAME", "job")
+	yesterday := time.Now().Add(-day).UTC().Truncate(time.Minute).Format(time.RFC3339)
+	for run, flags := range map[string]string{
+		yesterday:    "--every 1m " + strings.ReplaceAll(step("--at TIME"), "TIME", yesterday),
+		"2026-01-31": "--id 2026-01-31",
+	} {
+		t.Run(strings.Fields(flags)[0], func(t *testing.T) {
+			b := newBed(t, 1)
+			b.run("redlock run "+flags+" job -- false", 1)
+			b.awaitStatus("failed")
+			repeat := "redlock run " + flags + " job -- printenv REDLOCK_RUN"
+			require.Equal(t, "the output beside the mark", b.run(repeat, 0), "")
+			listed := strings.Split(b.run(list, 0), "\n")
+			b.run("redlock unlock --yes "+strings.Fields(listed[1])[0], 0)
+			require.Equal(t, "the output of the repeated run", b.run(repeat, 0), run+"\n")
+			b.awaitStatus("succeeded")
+		})
+	}
+}
+
 // A cronResult is what a crontab line has printed on one machine, and what it has left in db.sql.
 type cronResult struct{ output, file string }
 

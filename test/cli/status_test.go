@@ -163,7 +163,7 @@ func TestStatus_JSON(t *testing.T) {
 // With --max-age, the exit status says whether a run has succeeded within that time, or that there is no quorum.
 func TestStatus_MaxAge(t *testing.T) {
 	b := newBed(t, 1)
-	b.run("redlock status --max-age 25h job", 1, "unknown", "no run of", "25h")
+	b.run("redlock status --max-age 25h job", 1, "unknown", "no run of", "is known to have succeeded", "25h")
 	b.run("redlock run --id a job -- true", 0)
 	b.awaitStatus("succeeded")
 	b.run("redlock run --id b job -- false", 1)
