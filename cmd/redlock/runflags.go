@@ -29,9 +29,10 @@ The exit status is that of COMMAND, even if the release then fails, or:
   128+n  signal n ended COMMAND or the wait
 Without "--" or a schedule, 69 replaces 126 and 127, as in flock(1). If the
 nodes become replicas while a run without a schedule is waiting, and its -w then
-runs out, 69 replaces 78. The value of -E is decimal, even with a leading 0.
+runs out, 69 replaces 78. The value of -E is decimal, even with a leading 0.`
 
-A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
+// runNotes follow the flags in the help.
+const runNotes = `A skipped run exits with 0, so all steps of a scheduled job belong in COMMAND.
 With --once, a skipped or blocked run exits with 0, or as -E says.
 With --every and --at together, the run is for the period that contains that time.
 With --every, --at or --id, COMMAND gets REDLOCK_RUN: the key, or else the time
@@ -120,6 +121,9 @@ func newRunCommand(source *configSource) *cobra.Command {
 			return r.run(cmd.Context())
 		},
 	}
+	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s\n%s\n", cmd.Long, cmd.UsageString(), runNotes)
+	})
 	flags := cmd.Flags()
 	f.flock.register(flags)
 	flags.BoolVarP(&f.nonblock, "nonblock", "n", false, "fail rather than wait if the lock is held")

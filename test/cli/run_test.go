@@ -213,7 +213,7 @@ func TestRun_Arguments(t *testing.T) {
 	b := newBed(t, 1)
 	b.run("redlock run job --fence -w 60 -- sh -c 'echo ${REDLOCK_FENCE:+fenced}'", 0, "fenced")
 	b.run("redlock run job -n -c 'exit 3'", 3)
-	b.run("redlock run job --help -- false", 0, "Usage:")
+	b.run("redlock run job --help -- false", 0, "The exit status is", "Usage:", "Flags:", "A skipped run")
 	b.run("redlock run -V", 0, "redlock version")
 	b.run("redlock run --once 1h once no-such-program", 127)
 	b.run("redlock run --once 1h once echo ran", 0, "ran")
