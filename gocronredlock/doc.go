@@ -72,7 +72,8 @@
 //
 //   - The adapter ignores [redlock.WithWait], so a run that is due in an outage can be skipped. To wait
 //     through a failover, schedule the task without the adapter, and let it call a
-//     [github.com/redlock-go/redlock/recipes.Job] with that option.
+//     [github.com/redlock-go/redlock/recipes.Job], which does that by default if its period is
+//     a minute or more.
 //   - A waiting trigger is dropped, with an error, if its own job is removed or stopped, or is updated
 //     under a Locker. An Elector passes it to the updated job. A trigger is also dropped if its machine
 //     sleeps for more than the TTL during the wait, or if the clock jumps that far ahead.

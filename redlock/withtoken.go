@@ -23,9 +23,10 @@ import (
 // After [ErrAlreadyHeld], [Manager.Resume] can take over the lock if its holder has exited or detached.
 //
 // A stalled server or network can still delay a release until it deletes the key of the token's next user, and a third
-// process can then acquire the lock. To keep that rare, the release is not retried in the background. The same manager
-// may use the token again at any time, and protects that use by closing its broken connections with CLIENT KILL. It
-// cannot do that on a cluster or an existing client.
+// process can then acquire the lock. To keep that rare, the release is not retried in the background. With
+// [WithNoExpiry], it is retried for 5s, because the keys would otherwise stay forever. The same manager may use the
+// token again at any time, and protects that use by closing its broken connections with CLIENT KILL. It cannot do that
+// on a cluster or an existing client.
 //
 // If an acquisition has succeeded but its replies were lost, a retry returns ErrAlreadyHeld, and you can call
 // Resume. Keys that remain on a minority are removed within a few seconds.
