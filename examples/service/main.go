@@ -7,7 +7,7 @@
 //	curl localhost:8080/invoices/42/document
 //	curl localhost:8080/metrics
 //
-// The metrics show the status of its job, for the rules in otelredlock/alerts.yml.
+// The metrics show its locks, its nodes and the status of its job, for the rules in otelredlock/alerts.yml.
 //
 // It reads three environment variables:
 //
@@ -68,6 +68,9 @@ func run(ctx context.Context, logger *slog.Logger) error {
 		return err
 	}
 	defer closeCache() // after serve has waited for the requests
+	if err := exportMetrics(); err != nil {
+		return err
+	}
 	listener, err := net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))
 	if err != nil {
 		return err
@@ -77,23 +80,24 @@ func run(ctx context.Context, logger *slog.Logger) error {
 		return errors.Join(err, listener.Close())
 	}
 	s := &service{locks: m, ledger: newMemoryLedger(), cache: cache, logger: logger}
-	stopMetrics, err := s.exportMetrics()
+	stopObserving, err := otelredlock.ObserveJob(s.remindersJob(), 5*time.Minute) // it is overdue after a few periods
 	if err != nil {
 		return errors.Join(err, listener.Close(), m.Close(ctx))
 	}
-	defer stopMetrics()
+	defer stopObserving()
 	logger.Info("listening", "addr", listener.Addr())
 	return s.serve(ctx, listener)
 }
 
-// exportMetrics adds the status of the job to what /metrics serves, until stop is called.
-func (s *service) exportMetrics() (stop func(), err error) {
+// exportMetrics sets the global meter provider, so that /metrics serves the metrics of the locks and of the job.
+// Call it before the manager's first call, or the metrics miss the first state of each node.
+func exportMetrics() error {
 	exporter, err := prometheus.New()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	otel.SetMeterProvider(metric.NewMeterProvider(metric.WithReader(exporter)))
-	return otelredlock.ObserveJob(s.remindersJob(), 5*time.Minute) // it is overdue after a few periods
+	return nil
 }
 
 // configuredNodes returns the nodes in REDLOCK_NODES. The default exists only so that the example
@@ -131,7 +135,12 @@ func configuredCache(logger *slog.Logger) (c cache, closeCache func(), err error
 
 // newManager returns the manager that the whole process shares.
 func newManager(ctx context.Context, nodes []redlock.Node, logger *slog.Logger) (*redlock.Manager, error) {
-	m, err := redlock.New(redlock.Config{Nodes: nodes, KeyPrefix: "lock:"}, redlock.WithLogger(logger))
+	hooks, err := otelredlock.Hooks() // optional metrics
+	if err != nil {
+		return nil, err
+	}
+	cfg := redlock.Config{Nodes: nodes, KeyPrefix: "lock:"}
+	m, err := redlock.New(cfg, redlock.WithLogger(logger), redlock.WithHooks(hooks))
 	if err != nil {
 		return nil, err
 	}

@@ -3,16 +3,22 @@ package main
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9/logging"
+	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/sdk/metric"
 
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
@@ -190,6 +196,71 @@ func TestNewManager(t *testing.T) {
 		q.StopNode(1)
 		newInstance(t, q, newMemoryLedger()) // it fails the test if newManager fails
 	})
+}
+
+// startService runs the service on nodes in memory until the test ends, and returns its URL. It has a registry of its
+// own, because each run adds an exporter to the default one.
+func startService(t *testing.T) string {
+	t.Helper()
+	t.Setenv("ADDR", "127.0.0.1:0")
+	for _, name := range []string{"REDLOCK_NODES", "CACHE_URL"} {
+		t.Setenv(name, "") // restores the variable after the test
+		os.Unsetenv(name)
+	}
+	registerer, gatherer := prometheus.DefaultRegisterer, prometheus.DefaultGatherer
+	registry := prometheus.NewRegistry()
+	prometheus.DefaultRegisterer, prometheus.DefaultGatherer = registry, registry
+	t.Cleanup(func() {
+		prometheus.DefaultRegisterer, prometheus.DefaultGatherer = registerer, gatherer
+		otel.SetMeterProvider(metric.NewMeterProvider()) // without a reader
+	})
+
+	listening := make(chan net.Addr, 1)
+	findAddr := func(_ []string, attr slog.Attr) slog.Attr {
+		if addr, ok := attr.Value.Any().(net.Addr); ok {
+			listening <- addr
+		}
+		return attr
+	}
+	logger := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{ReplaceAttr: findAddr}))
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() {
+		defer close(listening)
+		if err := run(t.Context(), logger); err != nil {
+			t.Errorf("run = %v, want nil", err)
+		}
+	})
+	addr, ok := <-listening
+	if !ok {
+		t.Fatal("the service has not started")
+	}
+	return "http://" + addr.String()
+}
+
+// The service exports the metrics that the alerts on locks and nodes need. They include the first state of a node,
+// which a meter provider misses if it is set too late.
+func TestRun_Metrics(t *testing.T) {
+	response, err := http.Get(startService(t) + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	metrics, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		`redlock_lock_losses_total\{.*\} 0`,
+		`redlock_quorum_failures_total\{.*\} 0`,
+		`redlock_node_rejections_total\{.*\} 0`,
+		`redlock_node_status\{.*redlock_node_state="up".*\} 1`,
+		`redlock_job_max_age_seconds\{.*\} 300`,
+	} {
+		if !regexp.MustCompile("(?m)^" + want + "$").Match(metrics) {
+			t.Errorf("no line of /metrics matches %s", want)
+		}
+	}
 }
 
 // An empty or invalid REDLOCK_NODES is an error, and does not select the nodes in memory.
