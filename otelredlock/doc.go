@@ -69,6 +69,10 @@
 // processes. Aggregate these gauges with max, and not with sum. A run that is
 // canceled repeatedly counts as one failure.
 //
+// By default, a meter provider merges the series of a metric beyond 2,000 into one,
+// without an error. To observe that many jobs, raise its limit with
+// [go.opentelemetry.io/otel/sdk/metric.WithCardinalityLimit].
+//
 // # Outcomes
 //
 // On metrics and spans, the attribute redlock.outcome records the result of a
@@ -111,7 +115,8 @@
 // # Grafana and Prometheus
 //
 // In this package's directory, dashboard.json is a Grafana dashboard, and alerts.yml
-// has alerting rules for Prometheus. Both use the Prometheus names of these metrics.
+// has alerting rules for Prometheus. Both need the names that the Prometheus exporter
+// gives these metrics by default.
 //
 // Give the meter provider the exporter of [go.opentelemetry.io/otel/exporters/prometheus] as its reader, and
 // serve promhttp.Handler. Give Grafana's data source the real scrape interval, or the panels with rates can be
