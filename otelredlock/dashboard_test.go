@@ -36,7 +36,7 @@ func TestDashboard_Metrics(t *testing.T) {
 	shown := regexp.MustCompile(`\bredlock_\w+`).FindAllString(string(file), -1)
 	var emitted, series []string
 	labels := []string{
-		"job", "instance", "le", "error_type",
+		"cluster", "namespace", "job", "instance", "le", "error_type",
 		"redlock_outcome", "redlock_node_name", "redlock_node_state", "redlock_job_name",
 	}
 	for _, m := range metrics {
@@ -61,6 +61,22 @@ func TestDashboard_Metrics(t *testing.T) {
 	slices.Sort(emitted)
 	if named := comment(t, `(?m)^//\t(redlock\.[a-z._]+) `); !slices.Equal(named, emitted) {
 		t.Errorf("the package comment names\n%q, and emitted are\n%q", named, emitted)
+	}
+}
+
+// The panels on jobs keep deployments apart, in their queries and in their legends.
+func TestDashboard_Jobs(t *testing.T) {
+	t.Parallel()
+	file, err := os.ReadFile("dashboard.json")
+	require.NoError(t, err)
+	queries := regexp.MustCompile(`"expr": .*redlock_job_.*\s+"legendFormat": .*`).FindAllString(string(file), -1)
+	require.Equal(t, "the queries on jobs", len(queries), 4)
+	for _, query := range queries {
+		for _, want := range []string{"by (cluster, namespace, ", "{{cluster}} {{namespace}} "} {
+			if !strings.Contains(query, want) {
+				t.Errorf("%s lacks %q", query, want)
+			}
+		}
 	}
 }
 

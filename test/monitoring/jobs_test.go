@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"testing"
@@ -34,6 +35,11 @@ type history struct {
 	job    recipes.Job
 	maxAge time.Duration
 	runs   sync.WaitGroup
+	rules  string // the text of alerts.yml
+	labels string // further labels of each series, with a comma before each
+
+	// endsAtEdge allows one more minute of an alert, because only Prometheus 2 counts a sample at the edge of a range.
+	endsAtEdge bool
 
 	// The current process.
 	instance int
@@ -48,6 +54,7 @@ type history struct {
 func record(t *testing.T, job recipes.Job, maxAge time.Duration, story func(*history)) (h *history) {
 	synctest.Test(t, func(t *testing.T) {
 		h = &history{t: t, start: time.Now(), server: redlocktest.New(t, 1), job: job, maxAge: maxAge, exit: func() {}}
+		h.rules = readFile(t, alertsFile)
 		h.job.Manager = h.server.Manager
 		h.job.Name = "export"
 		h.samples = make(map[string]map[int]float64)
@@ -108,7 +115,7 @@ func (h *history) until(minute int) {
 }
 
 func (h *history) series(metric string) string {
-	return fmt.Sprintf(`%s{job="billing", instance="%d", redlock_job_name="export"}`, metric, h.instance)
+	return fmt.Sprintf(`%s{job="billing", instance="%d", redlock_job_name="export"%s}`, metric, h.instance, h.labels)
 }
 
 // firing holds the first and the last minute in which an alert fires.
@@ -135,15 +142,24 @@ func (h *history) wantAlerts(t *testing.T, want firing) {
 		test = fmt.Appendf(test, "      - {series: %q, values: %q}\n", series, values.String()[1:])
 	}
 	test = append(test, "    promql_expr_test:"...)
-	for _, alert := range []string{jobFailing, jobOverdue} {
-		var minutes int
-		if span, fires := want[alert]; fires {
-			minutes = span[1] - span[0] + 1
-			test = fmt.Appendf(test, check, alert, minutes-1, span[1], minutes)
+	wantCount := func(alert string, first, last, count int) {
+		if first <= last {
+			test = fmt.Appendf(test, check, alert, last-first, last, count)
 		}
-		test = fmt.Appendf(test, check, alert, h.minutes, h.minutes-1, minutes)
 	}
-	runPromtool(t, test)
+	for _, alert := range []string{jobFailing, jobOverdue} {
+		var silentFrom int
+		if span, fires := want[alert]; fires {
+			wantCount(alert, 0, span[0]-1, 0)
+			wantCount(alert, span[0], span[1], span[1]-span[0]+1)
+			silentFrom = span[1] + 1
+			if h.endsAtEdge {
+				silentFrom++
+			}
+		}
+		wantCount(alert, silentFrom, h.minutes-1, 0)
+	}
+	runPromtool(t, h.rules, test)
 }
 
 var errFailed = errors.New("the run has failed")
@@ -218,13 +234,123 @@ func TestJobAlerts_HealthyDailyJob(t *testing.T) {
 	}).wantAlerts(t, firing{jobOverdue: {24*hour + 3 + 25*hour + 5, 50 * hour}})
 }
 
-// Both alerts end when no process is scraped.
+// When no process is scraped, the warning ends within 10 minutes, and the page within 6.
 func TestJobAlerts_NoProcess(t *testing.T) {
 	t.Parallel()
-	record(t, recipes.Job{Period: time.Minute}, 10*time.Minute, func(h *history) {
+	h := record(t, recipes.Job{Period: time.Minute}, 10*time.Minute, func(h *history) {
 		h.trigger(2, errFailed)
 		h.until(20)
 		h.exit()
-		h.until(30)
-	}).wantAlerts(t, firing{jobFailing: {3 + 15, 20}, jobOverdue: {11 + 5, 20}})
+		h.until(40)
+	})
+	h.endsAtEdge = true
+	h.wantAlerts(t, firing{jobFailing: {3 + 15, 20 + 9}, jobOverdue: {11 + 5, 20 + 5}})
+}
+
+// The runs and the successes of another deployment hold back neither alert.
+func TestJobAlerts_Deployments(t *testing.T) {
+	t.Parallel()
+	for _, label := range []string{"cluster", "namespace"} {
+		t.Run(label, func(t *testing.T) {
+			t.Parallel()
+			deployment := func(name string, minutes int, result error) *history {
+				return record(t, recipes.Job{Period: time.Hour}, 100*time.Minute, func(h *history) {
+					h.labels = fmt.Sprintf(", %s=%q", label, name)
+					h.trigger(2, nil)
+					h.until(hour)
+					h.trigger(minutes, result)
+					h.until(2 * hour)
+				})
+			}
+			h := deployment("production", 2, errFailed)
+			maps.Copy(h.samples, deployment("staging", 30, nil).samples)
+			h.wantAlerts(t, firing{jobFailing: {hour + 3 + 15, 2 * hour}, jobOverdue: {3 + 100 + 5, 2 * hour}})
+		})
+	}
+}
+
+// Both alerts fire without a break if each run ends its process, which is scraped twice and then misses five scrapes.
+// The warning counts from the second failure, because the first retry has time to recover.
+func TestJobAlerts_CrashLoop(t *testing.T) {
+	t.Parallel()
+	record(t, recipes.Job{Period: time.Minute}, time.Hour, func(h *history) {
+		for minute := 0; minute < 6*hour; minute += 7 {
+			h.until(minute)
+			h.trigger(1, errFailed)
+			h.until(minute + 2)
+			h.exit()
+			h.until(minute + 7)
+			h.deploy()
+		}
+	}).wantAlerts(t, firing{jobFailing: {9 + 15, 52 * 7}, jobOverdue: {64 + 5, 52 * 7}})
+}
+
+// A failed read of the status does not end the warning.
+func TestJobAlerts_FailedRead(t *testing.T) {
+	t.Parallel()
+	record(t, recipes.Job{Period: time.Hour}, 2*time.Hour, func(h *history) {
+		h.trigger(2, errFailed)
+		h.until(20)
+		h.server.PauseNode(0)
+		h.until(21)
+		h.server.ResumeNode(0)
+		h.until(40)
+		_, read := h.samples[h.series("redlock_job_consecutive_failures")][21]
+		require.Equal(h.t, "the status was read during the pause", read, false)
+	}).wantAlerts(t, firing{jobFailing: {3 + 15, 40}})
+}
+
+// A label that a rule engine adds to the recording rule changes neither the start of the page nor its end.
+func TestJobAlerts_AddedLabel(t *testing.T) {
+	t.Parallel()
+	h := record(t, recipes.Job{Period: time.Minute}, time.Hour, func(h *history) {
+		h.until(hour + 20)
+		h.trigger(2, nil)
+		h.until(2 * hour)
+	})
+	want := firing{jobOverdue: {hour + 1 + 5, hour + 22}}
+	h.wantAlerts(t, want)
+
+	const rule = "- record: job:redlock_job_fresh_since:seconds\n"
+	require.Equal(t, "the number of recording rules", strings.Count(h.rules, rule), 1)
+	h.rules = strings.Replace(h.rules, rule, rule+"        labels: {engine: a}\n", 1)
+	h.wantAlerts(t, want)
+}
+
+// wantWeeklyPage checks that the page first fires in the given hour, for a job with a maximum age of 8 days that is
+// scraped from hour 10. The successes are in promtool's notation. It has steps of an hour, because a history of that
+// length would take most of a minute. The page therefore fires one step after it has become pending.
+func wantWeeklyPage(t *testing.T, successes string, first int) {
+	t.Helper()
+	const test = `
+rule_files: [alerts.yml]
+evaluation_interval: 1h
+tests:
+  - interval: 1h
+    input_series:
+      - {series: 'redlock_job_max_age_seconds%[1]s', values: _x10 691200x300}
+      - {series: 'redlock_job_last_success_timestamp_seconds%[1]s', values: _x10 %[2]s}
+    promql_expr_test:
+      - expr: sum(count_over_time(ALERTS{alertname=%[3]q, alertstate="firing"}[30d])) or vector(0)
+        eval_time: %[4]dh
+        exp_samples: [{labels: "{}", value: 1}]
+      - expr: count(ALERTS{alertname=%[3]q, alertstate="firing"})
+        eval_time: %[4]dh
+        exp_samples: [{labels: "{}", value: 1}]
+`
+	const labels = `{job="billing", instance="1", redlock_job_name="export"}`
+	runPromtool(t, readFile(t, alertsFile), fmt.Appendf(nil, test, labels, successes, jobOverdue, first))
+}
+
+// A weekly job that has never succeeded causes the page, once Prometheus has known it for its maximum age.
+func TestJobAlerts_NewWeeklyJob(t *testing.T) {
+	t.Parallel()
+	wantWeeklyPage(t, "_x300", 10+8*24+2)
+}
+
+// A server that returns with an older success does not bring the page forward, even a week later. Here the success
+// of hour 1 replaces that of hour 9.
+func TestJobAlerts_OlderSuccess(t *testing.T) {
+	t.Parallel()
+	wantWeeklyPage(t, "32400x2 3600x300", 9+8*24+2)
 }

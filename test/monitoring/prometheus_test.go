@@ -148,13 +148,13 @@ type rule struct {
 	LastEvaluation      time.Time
 }
 
-// rules returns all rules, once they have been evaluated after the call.
+// rules returns all alerting rules, once they have been evaluated after the call.
 func (p *prometheus) rules() (all []rule) {
 	p.t.Helper()
 	start := time.Now()
 	require.Eventually(p.t, func() error {
 		var data struct{ Groups []struct{ Rules []rule } }
-		if err := p.get("rules", &data); err != nil {
+		if err := p.get("rules?type=alert", &data); err != nil {
 			return err
 		}
 		all = nil

@@ -134,17 +134,17 @@ tests:
 			for minute, state := range c.firing {
 				test = fmt.Appendf(test, check, alert, minute, strings.Count(string(state), "!"))
 			}
-			runPromtool(t, test)
+			runPromtool(t, readFile(t, alertsFile), test)
 		})
 	}
 }
 
-// runPromtool runs a file of tests beside alerts.yml.
-func runPromtool(t *testing.T, test []byte) {
+// runPromtool runs a file of tests beside an alerts.yml that has the given rules.
+func runPromtool(t *testing.T, rules string, test []byte) {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "test.yml"), test, 0o600))
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(readFile(t, alertsFile)), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(rules), 0o600))
 	cmd := exec.CommandContext(t.Context(), findProgram(t, "promtool"), "test", "rules", "test.yml")
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
