@@ -241,15 +241,8 @@ func startService(t *testing.T) string {
 // The service exports the metrics that the alerts on locks and nodes need. They include the first state of a node,
 // which a meter provider misses if it is set too late.
 func TestRun_Metrics(t *testing.T) {
-	response, err := http.Get(startService(t) + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	metrics, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	url := startService(t) + "/metrics"
+	deadline := time.Now().Add(30 * time.Second)
 	for _, want := range []string{
 		`redlock_lock_losses_total\{.*\} 0`,
 		`redlock_quorum_failures_total\{.*\} 0`,
@@ -257,10 +250,28 @@ func TestRun_Metrics(t *testing.T) {
 		`redlock_node_status\{.*redlock_node_state="up".*\} 1`,
 		`redlock_job_max_age_seconds\{.*\} 300`,
 	} {
-		if !regexp.MustCompile("(?m)^" + want + "$").Match(metrics) {
-			t.Errorf("no line of /metrics matches %s", want)
+		// The hooks of a node can run after Ping has returned.
+		for line := regexp.MustCompile("(?m)^" + want + "$"); !line.Match(get(t, url)); {
+			if time.Now().After(deadline) {
+				t.Fatalf("no line of /metrics matches %s", want)
+			}
 		}
 	}
+}
+
+// get returns the body at url.
+func get(t *testing.T, url string) []byte {
+	t.Helper()
+	response, err := http.Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return body
 }
 
 // An empty or invalid REDLOCK_NODES is an error, and does not select the nodes in memory.
