@@ -93,7 +93,8 @@ func (s *sentinelResolver) Resolve(ctx context.Context) (string, error) {
 	return master.Address, nil
 }
 
-// PromotedAt returns when the Sentinels have promoted the master that Resolve has last returned.
+// PromotedAt returns an upper bound on the time of the promotion of the master that Resolve has last returned. It is
+// recent also if all Sentinels have just been restarted or reset.
 func (s *sentinelResolver) PromotedAt() time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()

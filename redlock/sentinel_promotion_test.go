@@ -82,7 +82,15 @@ func TestSentinel_FirstWait(t *testing.T) {
 			want:   rig.FailoverGrace,
 		},
 		"all have restarted, and know of no failover": {
-			before: func(fakes sentinels) { switchTo(fakes, 1, 0) }, age: settled, after: resetAll,
+			before: func(fakes sentinels) { switchTo(fakes, 1, 0) }, age: settled, after: resetAll, want: rig.FailoverGrace,
+		},
+		"promoted by hand": {
+			before: func(fakes sentinels) { switchTo(fakes, 1, 0) }, age: recent, want: rig.FailoverGrace - recent,
+		},
+		"promoted by hand, and one has reported that for long enough": {
+			before: func(fakes sentinels) { switchTo(fakes[:1], 1, 0) },
+			age:    rig.FailoverGrace,
+			after:  func(fakes sentinels) { switchTo(fakes[1:], 1, 0) },
 		},
 		"all have restarted, and the master shows no promotion": {
 			notPromoted: true, before: switchAll, age: settled, after: resetAll,

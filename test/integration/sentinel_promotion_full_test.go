@@ -21,7 +21,21 @@ import (
 // A manager that first connects just after a failover acquires a lock that the new master lacks only once its holder,
 // which is further away, has noticed the loss. A pause of the machine could cut off the holder, so the test runs alone.
 func TestSentinel_FirstConnection(t *testing.T) {
-	for _, event := range []string{"lagging replica", "forced to a lagging replica"} {
+	for event, happen := range map[string]func(*site){
+		"lagging replica":             graceEvents["lagging replica"].happen,
+		"forced to a lagging replica": graceEvents["forced to a lagging replica"].happen,
+		"promoted by hand": func(s *site) {
+			s.promoteReplica()
+			s.monitorReplica()
+		},
+		"monitored, and then promoted": func(s *site) {
+			s.monitorReplica()
+			for _, sentinel := range s.sentinels.Servers {
+				awaitRoleAge(s.t, sentinel, 3*time.Second)
+			}
+			s.promoteReplica()
+		},
+	} {
 		t.Run(event, func(t *testing.T) {
 			t.Parallel()
 			s := &site{t: t, sentinels: servers.StartSentinels(t, servers.Default, servers.SentinelOptions{})}
@@ -35,11 +49,27 @@ func TestSentinel_FirstConnection(t *testing.T) {
 			})
 			s.stopReplication()
 			held := acquireRetrying(t, holder, "a", redlock.WithTTL(time.Hour))
-			graceEvents[event].happen(s)
+			happen(s)
 
 			acquireRetrying(t, s.manager(), "a")
 			require.ErrorIs(t, held.Err(), redlock.ErrLost)
 		})
+	}
+}
+
+func (s *site) promoteReplica() {
+	require.NoError(s.t, s.group().Servers[1].Client.Do(s.t.Context(), "REPLICAOF", "NO", "ONE").Err())
+}
+
+// monitorReplica makes the Sentinels monitor the replica in place of the master, in epoch 0.
+func (s *site) monitorReplica() {
+	ctx, group := s.t.Context(), s.group()
+	host, port, err := net.SplitHostPort(group.Servers[1].Addr)
+	require.NoError(s.t, err)
+	for _, sentinel := range s.sentinels.Servers {
+		require.NoError(s.t, sentinel.Client.Do(ctx, "SENTINEL", "REMOVE", group.Name).Err())
+		require.NoError(s.t, sentinel.Client.Do(ctx, "SENTINEL", "MONITOR", group.Name, host, port, 2).Err())
+		require.Equal(s.t, "the epoch", masterField(s.t, sentinel, "config-epoch"), "0")
 	}
 }
 
@@ -86,12 +116,7 @@ func TestSentinel_FirstWait(t *testing.T) {
 		return fmt.Errorf("the leader has not read the priority: %v", replicas.Val())
 	})
 	group.Failover(t)
-	require.Eventually(t, func() error {
-		if age, _ := time.ParseDuration(masterField(t, other, "role-reported-time") + "ms"); age < 5*time.Second {
-			return fmt.Errorf("the promotion is %v old", age)
-		}
-		return nil
-	})
+	awaitRoleAge(t, other, 5*time.Second)
 	requireNoWait(func() { requireLeads(leader) })
 
 	// Another Sentinel begins a failover that can only abort.
@@ -106,6 +131,17 @@ func TestSentinel_FirstWait(t *testing.T) {
 		leader.Restart(t)
 		require.Equal(t, "the restarted Sentinel's epoch",
 			masterField(t, leader, "config-epoch"), masterField(t, other, "config-epoch"))
+	})
+}
+
+// awaitRoleAge waits until a Sentinel has reported the role of its master for the given time.
+func awaitRoleAge(t *testing.T, sentinel *servers.Server, least time.Duration) {
+	t.Helper()
+	require.Eventually(t, func() error {
+		if age, _ := time.ParseDuration(masterField(t, sentinel, "role-reported-time") + "ms"); age < least {
+			return fmt.Errorf("the role is %v old", age)
+		}
+		return nil
 	})
 }
 
