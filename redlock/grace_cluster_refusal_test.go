@@ -54,10 +54,10 @@ func TestClusterGrace_RefusesAfterRestart(t *testing.T) {
 }
 
 // A proxy can refuse the check while the master still rejects all keys, so that no holder can check its lock. That time
-// does not count, whether the rival keeps trying or not.
+// does not count, whether the rival keeps trying or not, and also if the proxy hides the master's error.
 func TestClusterGrace_RefusesWhileDown(t *testing.T) {
 	t.Parallel()
-	for _, code := range []string{"CLUSTERDOWN", "LOADING"} {
+	for _, code := range []string{"CLUSTERDOWN", "LOADING", "ERR"} {
 		for _, idle := range []bool{false, true} {
 			t.Run(fmt.Sprint(code, "/idle=", idle), func(t *testing.T) {
 				rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
