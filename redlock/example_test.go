@@ -7,8 +7,6 @@ import (
 	"log"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlock-go/redlock/redlock"
 	"github.com/redlock-go/redlock/redlocktest"
 )
@@ -18,15 +16,18 @@ import (
 
 func Example() {
 	ctx := context.Background()
-	client := redis.NewClient(&redis.Options{Addr: "localhost:6379"}) // your go-redis client
+	nodes, err := redlock.ParseNodes("redis://localhost:6379")
+	if err != nil {
+		log.Fatal(err)
+	}
 	m, err := redlock.New(redlock.Config{
-		Nodes:     []redlock.Node{redlock.Client(client)},
+		Nodes:     nodes,
 		KeyPrefix: "lock:", // keeps the locks apart from your data
 	})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer m.Close(ctx) // leaves the client open
+	defer m.Close(ctx)
 
 	err = m.Do(ctx, "invoice:42", func(ctx context.Context, lock *redlock.Lock) error {
 		return nil // critical section; ctx is canceled if the lock is lost
