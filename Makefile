@@ -66,7 +66,7 @@ test_modules = status=0; \
 
 .PHONY: help unit test test-all suite-unit suite-integration suite-cli suite-race suite-full
 .PHONY: suite-rest suite-fencing counts newest newest-gocron newest-redis stress simulate servers redis ubuntu postgresql prometheus lint tidy pin release published vuln fuzz fuzz-once controls cross clean
-.PHONY: bench bench-throughput bench-matrix bench-contention bench-shared bench-renewal bench-deployments bench-recipes bench-check bench-waiting
+.PHONY: bench bench-throughput bench-random bench-matrix bench-contention bench-shared bench-renewal bench-deployments bench-recipes bench-check bench-waiting
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-18s %s\n", $$1, $$2 }' Makefile
@@ -233,6 +233,9 @@ bench: ## Measure beside other libraries, and write docs/benchmarks.md and test/
 
 bench-throughput: ## Compare the libraries on one server and on five, and write that section
 	cd test && $(GO) test -run '^$$' -bench Throughput -benchtime 1x -timeout 30m ./bench/report
+
+bench-random: ## Compare the libraries on uncontended calls that arrive at random, and write that section
+	cd test && $(GO) test -run '^$$' -bench Random -benchtime 1x -timeout 30m ./bench/report
 
 bench-matrix: ## Compare the libraries on distant servers, and write that section
 	cd test && $(GO) test -v -run '^$$' -bench Matrix -benchtime 1x ./bench/report

@@ -25,10 +25,15 @@ type Arrival struct {
 
 // RandomArrivals returns a Poisson process whose holds add up to that part of the time.
 // It depends only on its arguments, so that every library can get the same one.
-func RandomArrivals(load float64, seed int) (all []Arrival) {
+func RandomArrivals(load float64, seed int) []Arrival {
+	return poisson(load/ArrivalHold.Seconds(), ArrivalTime, seed)
+}
+
+// poisson returns the arrivals of a Poisson process that lasts for d.
+func poisson(perSecond float64, d time.Duration, seed int) (all []Arrival) {
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
-	gap := func() time.Duration { return time.Duration(random.ExpFloat64() * float64(ArrivalHold) / load) }
-	for due := gap(); due < ArrivalTime; due += gap() {
+	gap := func() time.Duration { return time.Duration(random.ExpFloat64() / perSecond * float64(time.Second)) }
+	for due := gap(); due < d; due += gap() {
 		all = append(all, Arrival{due, random.IntN(ArrivalClients)})
 	}
 	return all

@@ -37,6 +37,33 @@ func (c Contestant) Times(b *testing.B, callers int) Turn {
 	return c.take(b, callers, b.ResetTimer, func() bool { return begun.Add(1) <= int64(b.N) })
 }
 
+// AtRandom starts cycles at random times for d, whether or not the earlier ones have returned. The times depend only on
+// the arguments. As in a server, each cycle has its own goroutine, and a context that can be canceled.
+func (c Contestant) AtRandom(tb testing.TB, perSecond int, d time.Duration, seed int) Turn {
+	tb.Helper()
+	arrivals := poisson(float64(perSecond), d, seed)
+	var (
+		turn   = Turn{Name: c.Name, Latencies: make([]time.Duration, len(arrivals))}
+		failed atomic.Int64
+		group  sync.WaitGroup
+	)
+	runtime.GC() // the one before leaves nothing to clean up
+	begun := time.Now()
+	for i, a := range arrivals {
+		time.Sleep(a.Due - time.Since(begun))
+		group.Go(func() {
+			ctx, cancel := context.WithCancel(context.Background())
+			defer cancel()
+			turn.Latencies[i] = c.succeed(ctx, tb, resourceNames(), &failed)
+		})
+	}
+	group.Wait()
+	turn.Elapsed = time.Since(begun)
+	turn.Failed = int(failed.Load())
+	slices.Sort(turn.Latencies)
+	return turn
+}
+
 // take runs one turn: each caller goes on while more says so.
 func (c Contestant) take(tb testing.TB, callers int, start func(), more func() bool) Turn {
 	tb.Helper()
@@ -56,7 +83,7 @@ func (c Contestant) take(tb testing.TB, callers int, start func(), more func() b
 		next := resourceNames()
 		group.Go(func() {
 			for more() {
-				latencies[i] = append(latencies[i], c.succeed(tb, next, &failed))
+				latencies[i] = append(latencies[i], c.succeed(context.Background(), tb, next, &failed))
 			}
 		})
 	}
@@ -79,10 +106,12 @@ func resourceNames() func() string {
 }
 
 // succeed repeats a cycle until it works, and says how long the one that did took.
-func (c Contestant) succeed(tb testing.TB, nextResource func() string, failed *atomic.Int64) time.Duration {
+func (c Contestant) succeed(
+	ctx context.Context, tb testing.TB, nextResource func() string, failed *atomic.Int64,
+) time.Duration {
 	for {
 		begun := time.Now()
-		err := c.Cycle(context.Background(), nextResource())
+		err := c.Cycle(ctx, nextResource())
 		took := time.Since(begun)
 		if err == nil {
 			return took

@@ -12,18 +12,26 @@ import (
 )
 
 // The README's table follows from the figures that the benchmarks page has.
-func TestREADME_Throughput(t *testing.T) {
+func TestREADME_Speed(t *testing.T) {
 	t.Parallel()
-	onServers := func(n int) string {
-		return againstFastestPeer(bench.PublishedThroughput(t, root, n, 64), bench.PublishedThroughput(t, root, n, 1))
+	atRandom := make(map[string]string) // the cells for 300 calls a second, by set-up
+	for _, row := range pages.Rows(t, root, "Servers", "Calls per second", "By URI", "Through a client") {
+		if row[1] == "300" {
+			atRandom[row[0]] = row[2] + " | " + row[3]
+		}
 	}
+	rowOf := func(setUp string, throughput []bench.Figure) string {
+		speedups := bench.Speedups(throughput)
+		return fmt.Sprintf("%s | %.2f× | %.2f× | %s", setUp, speedups[0], speedups[1], atRandom[setUp])
+	}
+	onCluster, _ := clusterThroughput(t)
 	want := []string{
-		"Five servers" + onServers(5),
-		"One server" + onServers(1),
-		"A cluster" + againstFastestPeer(clusterThroughput(t)),
+		rowOf("Five servers", bench.PublishedThroughput(t, root, 5, 64)),
+		rowOf("One server", bench.PublishedThroughput(t, root, 1, 64)),
+		rowOf("A cluster", onCluster),
 	}
-	rows := pages.Rows(t, root, "Throughput against the fastest other library, tuned",
-		"64 callers, by URI", "64 callers, through a client", "1 caller, by URI", "1 caller, through a client")
+	rows := pages.Rows(t, root, "Speed against the fastest other library, tuned",
+		"64 callers, by URI", "64 callers, through a client", "300 a second, by URI", "300 a second, through a client")
 	require.Equal(t, "rows", len(rows), len(want))
 	for i, row := range rows {
 		if got := strings.Join(row, " | "); got != want[i] {
@@ -58,16 +66,6 @@ func TestREADME_LoneCaller(t *testing.T) {
 		latency := func(column int) float64 { return bench.Figures(t, distant, setUp, column, laterCalls)[0].Value }
 		require.Between(t, setUp+": the loss to redsync in ms", max(latency(1), latency(2))-latency(3), -1, 1)
 	}
-}
-
-// againstFastestPeer returns two cells for each comparison: redlock by URI, and through a client.
-func againstFastestPeer(comparisons ...[]bench.Figure) (cells string) {
-	for _, figures := range comparisons {
-		for _, speedup := range bench.Speedups(figures) {
-			cells += fmt.Sprintf(" | %.2f×", speedup)
-		}
-	}
-	return cells
 }
 
 // clusterThroughput returns the page's figures for 64 callers on a cluster, and for one.

@@ -27,8 +27,9 @@ func TestMain(m *testing.M) {
 // is a benchmark of its own, so that its servers and locks are gone before the next.
 func BenchmarkReport(b *testing.B) {
 	server := servers.Start(b, servers.Installed, servers.Options{}).Version(b.Context())
-	var throughput string
+	var throughput, random string
 	b.Run("throughput", func(b *testing.B) { throughput = throughputSection(b) })
+	b.Run("random", func(b *testing.B) { random = randomSection(b) })
 	stressed := underStress(b)
 	var handOffs table
 	b.Run("handoff", func(b *testing.B) { handOffs = handOffRows(b) })
@@ -43,6 +44,7 @@ func BenchmarkReport(b *testing.B) {
 	texts := renderPages(b, map[string]any{
 		"Throughput": throughput, "Stressed": stressed, "HandOffs": handOffs, "Renewal": renewal, "Matrix": distant,
 		"Deployments": deployments, "Recipes": recipes, "Arrivals": arrivals, "Contention": contention, "Shared": shared,
+		"Random":  random,
 		"Machine": fmt.Sprintf("%d cores of %s, with %s and %s", runtime.NumCPU(), processor(), runtime.Version(), server),
 	})
 	if b.Failed() {

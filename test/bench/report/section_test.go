@@ -50,7 +50,7 @@ func TestPages_Current(t *testing.T) {
 	for key, source := range map[string]string{
 		"Throughput": throughputTemplate, "Arrivals": arrivalsTemplate, "Contention": contentionTemplate,
 		"Shared": sharedTemplate, "Renewal": renewalTemplate, "Matrix": matrixTemplate, "Recipes": recipesTemplate,
-		"Deployments": deploymentsTemplate,
+		"Deployments": deploymentsTemplate, "Random": randomTemplate,
 	} {
 		heading, _, _ := strings.Cut(source, "\n")
 		section := find(`(?s)\n(` + heading + `\n.*?)\n#+ `)
