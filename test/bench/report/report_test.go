@@ -5,6 +5,7 @@ package report
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"github.com/redlock-go/redlock/internal/testing/require"
 	"github.com/redlock-go/redlock/test/bench"
 	"github.com/redlock-go/redlock/test/internal/servers"
 )
@@ -26,6 +28,7 @@ func TestMain(m *testing.M) {
 // BenchmarkReport writes all figures. It runs once, whatever -benchtime says. Each part
 // is a benchmark of its own, so that its servers and locks are gone before the next.
 func BenchmarkReport(b *testing.B) {
+	commit := measuredCommit(b)
 	server := servers.Start(b, servers.Installed, servers.Options{}).Version(b.Context())
 	var throughput, random string
 	b.Run("throughput", func(b *testing.B) { throughput = throughputSection(b) })
@@ -44,7 +47,7 @@ func BenchmarkReport(b *testing.B) {
 	texts := renderPages(b, map[string]any{
 		"Throughput": throughput, "Stressed": stressed, "HandOffs": handOffs, "Renewal": renewal, "Matrix": distant,
 		"Deployments": deployments, "Recipes": recipes, "Arrivals": arrivals, "Contention": contention, "Shared": shared,
-		"Random":  random,
+		"Random": random, "Commit": commit,
 		"Machine": fmt.Sprintf("%d cores of %s, with %s and %s", runtime.NumCPU(), processor(), runtime.Version(), server),
 	})
 	if b.Failed() {
@@ -52,6 +55,15 @@ func BenchmarkReport(b *testing.B) {
 		b.Fatal("the pages are not written")
 	}
 	writePages(b, texts)
+}
+
+// measuredCommit returns the hash of the checkout's commit. It ends in "-dirty" if tracked files have changed since.
+func measuredCommit(b *testing.B) string {
+	describe := exec.CommandContext(b.Context(), "git", "describe", "--always", "--dirty", "--abbrev=8", "--exclude=*")
+	describe.Stderr = os.Stderr
+	out, err := describe.Output()
+	require.NoError(b, err)
+	return strings.TrimSpace(string(out))
 }
 
 // processor is the machine's, as Linux names it.

@@ -44,6 +44,7 @@ func TestPages_Current(t *testing.T) {
 	rowsOf := func(heading string) string { return find(`(?s)\n## ` + heading + `\n.*? --- \|\n(.*?)\n\n`) }
 	data := map[string]any{
 		"Machine":  find(`callers share (.*)\. .make bench`),
+		"Commit":   find(`this page at commit .([\w-]+)`),
 		"Stressed": rowsOf("Faults and TLS"),
 		"HandOffs": rowsOf("Handoff"),
 	}
@@ -90,6 +91,7 @@ func writePages(b *testing.B, texts map[string]string) {
 }
 
 // writeSection updates one section of a page and keeps the others. The pages name one machine, so use that.
+// They go on naming the commit of the last whole report.
 func writeSection(b *testing.B, section string) { writePages(b, withSection(readPages(b), section)) }
 
 // withSection puts section into the one of texts that has its heading, and returns them. A new section goes to
