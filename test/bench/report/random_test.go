@@ -35,10 +35,10 @@ func randomSection(b *testing.B) string {
 	var rows table
 	for _, setUp := range randomSetUps {
 		b.Run(setUp.name, func(b *testing.B) {
-			const callers = 64 // more than are ever concurrent at these rates
+			const callers = 64 // sizes the pools, and warms them up
 			all := setUp.Start(b, callers).Contestants(b)
 			for _, c := range all {
-				c.For(b, callers, 200*time.Millisecond) // warm
+				c.For(b, callers, 200*time.Millisecond)
 			}
 			for _, rate := range randomRates {
 				rows.add(fmt.Sprint(setUp.name, " | ", rate), "%s", compareAtRandom(b, all, rate))

@@ -91,7 +91,6 @@ func writePages(b *testing.B, texts map[string]string) {
 }
 
 // writeSection updates one section of a page and keeps the others. The pages name one machine, so use that.
-// They go on naming the commit of the last whole report.
 func writeSection(b *testing.B, section string) { writePages(b, withSection(readPages(b), section)) }
 
 // withSection puts section into the one of texts that has its heading, and returns them. A new section goes to
