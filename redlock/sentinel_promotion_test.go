@@ -56,6 +56,26 @@ func TestSentinel_FirstConnection(t *testing.T) {
 	}
 }
 
+// So it does after a promotion by hand, if the Sentinels are pointed at the new master in less than a second.
+func TestSentinel_PromotionByHand(t *testing.T) {
+	t.Parallel()
+	const gap = 900 * time.Millisecond
+	for sincePoll := 50 * time.Millisecond; sincePoll < time.Second; sincePoll += 100 * time.Millisecond { // the holder's
+		t.Run(fmt.Sprint(sincePoll), func(t *testing.T) {
+			rig.BehindSentinels(t, redlock.Node{}, func(t *testing.T, r *rig.Rig, fakes []*fakeredis.Sentinel) {
+				lock := r.MustLock(r.Manager, "a", redlock.WithAutoRenew())
+				faketime.Advance(time.Minute + sincePoll)
+				promote(r.Nodes[1])
+				switchTo(fakes[:1], 1, 0)
+				faketime.Advance(gap)
+				switchTo(fakes[1:], 1, 0)
+				require.NoError(t, lock.Err())
+				requireOneHolder(t, lock, managerOn(r, sentinelKinds["address"]))
+			})
+		})
+	}
+}
+
 // A new manager waits until two seconds after the promotion, by the earliest report of that master and epoch.
 func TestSentinel_FirstWait(t *testing.T) {
 	t.Parallel()
@@ -88,9 +108,9 @@ func TestSentinel_FirstWait(t *testing.T) {
 			before: func(fakes sentinels) { switchTo(fakes, 1, 0) }, age: recent, want: rig.FailoverGrace - recent,
 		},
 		"promoted by hand, and one has reported that for long enough": {
-			before: func(fakes sentinels) { switchTo(fakes[:1], 1, 0) },
+			before: func(fakes sentinels) { switchTo(fakes[2:], 1, 0) }, // the last, which wins no tie
 			age:    rig.FailoverGrace,
-			after:  func(fakes sentinels) { switchTo(fakes[1:], 1, 0) },
+			after:  func(fakes sentinels) { switchTo(fakes[:2], 1, 0) },
 		},
 		"all have restarted, and the master shows no promotion": {
 			notPromoted: true, before: switchAll, age: settled, after: resetAll,
