@@ -41,6 +41,14 @@ func Alternate[C, Result any](rounds int, all []C, measure func(c C, round int) 
 	return results
 }
 
+// WarmUp runs each contestant briefly, so that its connections are open before it is measured.
+func WarmUp(tb testing.TB, callers int, all []Contestant) {
+	tb.Helper()
+	for _, c := range all {
+		c.For(tb, callers, 200*time.Millisecond)
+	}
+}
+
 // Rounds says how contestants take turns.
 type Rounds struct {
 	Callers, N int
@@ -51,9 +59,7 @@ type Rounds struct {
 // same name, only the fastest counts.
 func (r Rounds) Compare(tb testing.TB, all ...Contestant) []Turns {
 	tb.Helper()
-	for _, c := range all {
-		c.For(tb, r.Callers, 200*time.Millisecond) // warm
-	}
+	WarmUp(tb, r.Callers, all)
 	var turns []Turns
 	for _, ts := range Alternate(r.N, all, func(c Contestant, _ int) Turn { return c.For(tb, r.Callers, r.Turn) }) {
 		turns = append(turns, ts)

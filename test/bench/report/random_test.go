@@ -37,9 +37,7 @@ func randomSection(b *testing.B) string {
 		b.Run(setUp.name, func(b *testing.B) {
 			const callers = 64 // sizes the pools, and warms them up
 			all := setUp.Start(b, callers).Contestants(b)
-			for _, c := range all {
-				c.For(b, callers, 200*time.Millisecond)
-			}
+			bench.WarmUp(b, callers, all)
 			for _, rate := range randomRates {
 				rows.add(fmt.Sprint(setUp.name, " | ", rate), "%s", compareAtRandom(b, all, rate))
 			}
