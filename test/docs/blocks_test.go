@@ -74,6 +74,10 @@ func runCommand(t *testing.T, server *servers.Server, line string) *redis.Cmd {
 //
 // The demo runs alone, because it checks its steps in real time, with timeouts from 250 ms.
 func TestBlocks_Shell(t *testing.T) {
+	// The commands run offline, and build other modules than this one. go list downloads what they import.
+	if out, err := shell(t, "go list -test ./... && GOWORK=auto go list -C cmd/redlock").CombinedOutput(); err != nil {
+		t.Fatalf("downloading the dependencies: %v\n%s", err, out)
+	}
 	places := make(map[string]string) // by command line
 	for _, page := range pages.Read(t, root) {
 		for _, span := range pages.Spans(page.Prose()) {
@@ -122,10 +126,7 @@ func runShell(t *testing.T, line string) error {
 	case program != "go run":
 		return errors.New("runShell cannot check this kind of command")
 	}
-	shell := exec.CommandContext(t.Context(), "sh", "-c", line)
-	shell.Dir = root
-	shell.Env = append(os.Environ(), "GOPROXY=off", "GOSUMDB=off", "GOWORK=off", "GOFLAGS=-trimpath -buildvcs=false")
-	out, err := shell.CombinedOutput()
+	out, err := shell(t, line, "GOPROXY=off", "GOSUMDB=off").CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(out), wanted) {
 		return fmt.Errorf("%v\n%s", err, out)
 	}
@@ -138,6 +139,14 @@ func runShell(t *testing.T, line string) error {
 		return err
 	}
 	return nil
+}
+
+// shell returns a command that runs line at the top of the repository, with additions to the environment.
+func shell(t *testing.T, line string, env ...string) *exec.Cmd {
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", line)
+	cmd.Dir = root
+	cmd.Env = slices.Concat(os.Environ(), []string{"GOWORK=off", "GOFLAGS=-trimpath -buildvcs=false"}, env)
+	return cmd
 }
 
 // The manual has no block in a language that no test checks. A new language needs a new test.
