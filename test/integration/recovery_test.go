@@ -61,6 +61,9 @@ var events = []event{
 //
 // The tests of package redlock bound, in fake time, how long a recovery takes, and check that
 // a lock with the default TTL outlasts it.
+//
+// With the race detector, a scenario with Sentinel needs about a quarter of a processor. With much
+// less, new managers get no connection in time, and contenders get no turn.
 func TestRecovery(t *testing.T) {
 	t.Parallel()
 	for _, top := range []struct {
