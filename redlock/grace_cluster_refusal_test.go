@@ -89,6 +89,42 @@ func TestClusterGrace_RefusesWhileDown(t *testing.T) {
 	}
 }
 
+// Nor does an outage count that begins within the period, after the master has executed an acquire.
+func TestClusterGrace_RestartsWhileRefusing(t *testing.T) {
+	t.Parallel()
+	for _, rejection := range []string{"CLUSTERDOWN The cluster is down", "CLUSTERDOWN Hash slot not served", "LOADING"} {
+		t.Run(rejection, func(t *testing.T) {
+			rig.OnClusters(t, func(t *testing.T, c *rig.Cluster) {
+				rival := connected(c)
+				lost := c.MustLock(c.NewManager(), rig.SlotTag+"a", longTTL)
+				requirelock.Taken(t, rival, lost.Resource())
+				faketime.Advance(2 * time.Second)
+				down := time.Now().Add(20 * time.Millisecond)
+				up := down.Add(10 * time.Second)
+				c.Home.Master().OnCommand(func(cmd fakeredis.Command) (a fakeredis.Action) {
+					if now := time.Now(); rig.IsMasterCheck(cmd) {
+						a.Reply = "-ERR throttled\r\n"
+					} else if !now.Before(down) && now.Before(up) && strings.Contains(fmt.Sprint(cmd.Args), rig.SlotTag) {
+						a.Reply = "-" + rejection + "\r\n"
+					}
+					return a
+				})
+				var caller sync.WaitGroup
+				defer caller.Wait()
+				caller.Go(func() { _, _ = rival.TryLock(t.Context(), rig.SlotTag+"executed") })
+				faketime.Advance(time.Until(down))
+				c.Home.Master().StartEmpty()
+				for ; time.Until(up) > time.Second; faketime.Sleep(100 * time.Millisecond) {
+					_, err := rival.TryLock(t.Context(), lost.Resource())
+					require.ErrorIs(t, err, redlock.ErrNoQuorum)
+				}
+				faketime.Sleep(time.Until(up))
+				requireLossFirst(c, lost, rival)
+			})
+		})
+	}
+}
+
 // The marks of jobs are written to such a master too.
 func TestClusterGrace_RefusalRestoresMarks(t *testing.T) {
 	t.Parallel()
