@@ -6,7 +6,7 @@ require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/redlock-go/redlock v0.0.0-20270110010712-3b7c585bbb13
+	github.com/redlock-go/redlock v0.0.0-20270110052317-8d0fb516ea4a
 	golang.org/x/sync v0.24.0
 )
 
