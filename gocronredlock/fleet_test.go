@@ -178,6 +178,9 @@ func (in *instance) add(name string, when gocron.JobDefinition, length time.Dura
 	work := func() {
 		ctx, cancel := in.context(in.f.t.Context(), name)
 		defer cancel()
+		if length <= 0 { // a timer that is already due can crash the race detector in a bubble (Go issue 78156)
+			return
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(length):

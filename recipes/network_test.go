@@ -158,6 +158,9 @@ type job = func(context.Context, *redlock.Lock) error
 // work returns a job that takes d unless it is canceled.
 func work(d time.Duration) job {
 	return func(ctx context.Context, _ *redlock.Lock) error {
+		if d <= 0 { // a timer that is already due can crash the race detector in a bubble (Go issue 78156)
+			return ctx.Err()
+		}
 		select {
 		case <-time.After(d):
 		case <-ctx.Done():
