@@ -6,7 +6,7 @@ require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/redlock-go/redlock v0.0.0-20270110052317-8d0fb516ea4a
+	github.com/redlock-go/redlock v0.0.0-20270110062654-ae3e33baed65
 	golang.org/x/sync v0.24.0
 )
 
