@@ -5,6 +5,7 @@ package integration
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -63,9 +64,10 @@ var events = []event{
 // a lock with the default TTL outlasts it.
 //
 // With the race detector, a scenario with Sentinel needs about a quarter of a processor. With much
-// less, new managers get no connection in time, and contenders get no turn.
+// less, new managers get no connection in time, and contenders get no turn. So the test runs alone,
+// with at most two scenarios for each processor.
 func TestRecovery(t *testing.T) {
-	t.Parallel()
+	running := make(chan struct{}, 2*runtime.NumCPU())
 	for _, top := range []struct {
 		name    string
 		start   func(*testing.T, servers.Kind, servers.Options) topology
@@ -82,6 +84,8 @@ func TestRecovery(t *testing.T) {
 			}
 			t.Run(top.name+"/"+e.name+"/"+kind.Name, func(t *testing.T) {
 				t.Parallel()
+				running <- struct{}{}
+				t.Cleanup(func() { <-running }) // after the servers have stopped
 				runScenario(t, top.start(t, kind, e.options), e)
 			})
 		}
