@@ -6,7 +6,7 @@ require (
 	github.com/go-co-op/gocron/v2 v2.23.2
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
-	github.com/redlock-go/redlock v0.0.0-20270110062654-ae3e33baed65
+	github.com/redlock-go/redlock v0.0.0-20270110071731-038ffa9f91a2
 	golang.org/x/sync v0.24.0
 )
 

@@ -102,7 +102,7 @@ require (
 	github.com/opencontainers/go-digest v1.0.0 // indirect
 	github.com/opencontainers/image-spec v1.1.1 // indirect
 	github.com/power-devops/perfstat v0.0.0-20240221224432-82ca36839d55 // indirect
-	github.com/redlock-go/redlock v0.0.0-20270110062654-ae3e33baed65
+	github.com/redlock-go/redlock v0.0.0-20270110071731-038ffa9f91a2
 	github.com/redlock-go/redlock/otelredlock v0.0.0-00010101000000-000000000000
 	github.com/shirou/gopsutil/v4 v4.26.6 // indirect
 	github.com/sirupsen/logrus v1.9.4 // indirect

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redlock-go/redlock v0.0.0-20270110062654-ae3e33baed65
+	github.com/redlock-go/redlock v0.0.0-20270110071731-038ffa9f91a2
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.10
 	go.yaml.in/yaml/v3 v3.0.5

@@ -14,7 +14,7 @@ require (
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/ncruces/go-sqlite3 v0.38.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redlock-go/redlock v0.0.0-20270110062654-ae3e33baed65
+	github.com/redlock-go/redlock v0.0.0-20270110071731-038ffa9f91a2
 )
 
 require (

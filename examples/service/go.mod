@@ -9,7 +9,7 @@ replace github.com/redlock-go/redlock/otelredlock => ../../otelredlock
 require (
 	github.com/prometheus/client_golang v1.24.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redlock-go/redlock v0.0.0-20270110062654-ae3e33baed65
+	github.com/redlock-go/redlock v0.0.0-20270110071731-038ffa9f91a2
 	github.com/redlock-go/redlock/otelredlock v0.0.0-00010101000000-000000000000
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/exporters/prometheus v0.69.0
